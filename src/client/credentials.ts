@@ -27,6 +27,8 @@ export interface CredentialOptions {
 export interface Credentials {
   /** Where the token comes from, for messages. */
   readonly source: string
+  /** The identity that a login had at the sign-in. */
+  readonly identity?: string | undefined
   /** @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails; never with a token in it */
   readonly getToken: GetToken
 }
@@ -53,7 +55,7 @@ export function findCredentials(
       `A login on this runner takes precedence over the job's OIDC token. To remove it: terramirror logout ${mirror}`,
     )
   }
-  return { source: LOGIN_SOURCE, getToken: keepRenewed(mirror, login) }
+  return { source: LOGIN_SOURCE, identity: login.identity, getToken: keepRenewed(mirror, login) }
 }
 
 /** Undefined unless this is a job of GitHub Actions that may request OIDC tokens. */

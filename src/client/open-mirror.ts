@@ -52,7 +52,7 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
     (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
   const borrowed = credentials === undefined ? await findTerraformCredentials(url) : undefined
-  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed), login).catch(
+  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed)).catch(
     async (error: unknown) => {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
       if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
@@ -67,22 +67,29 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
       return anonymous
     },
   )
-  if (missing && mirror.profile.hasIdentities)
-    stop(mirror, `${missing.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`)
-  if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
-  // A script that failed to get its token leaves the variable empty.
-  if (mirror.profile.hasIdentities && !mirror.hasCredentials && process.env[TOKEN_VARIABLE] !== undefined)
-    continueAnonymously(mirror, `${TOKEN_VARIABLE} is set, but empty`)
+  if (!mirror.hasCredentials) checkMissingToken(mirror, { url, ...options }, missing)
   if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login)
   return mirror
 }
 
-function continueAnonymously(mirror: OpenMirror, problem: string): void {
+/** Reports or stops a job that was meant to have a token. `failure` is that of GitHub's token service. */
+function checkMissingToken(mirror: OpenMirror, { url, audience }: MirrorOptions & { url: URL }, failure?: Error): void {
+  const { hasIdentities, hasOnlyLogins } = mirror.profile
+  if (failure && hasIdentities && (audience || !hasOnlyLogins))
+    stop(mirror, `${failure.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`)
+  if (failure) note(`${failure.message}. Continuing without credentials, which ${url.host} allows.`)
+  if (!hasIdentities) return
+  // A script that failed to get its token leaves the variable empty.
+  if (process.env[TOKEN_VARIABLE] !== undefined) continueAnonymously(mirror, `${TOKEN_VARIABLE} is set, but empty`)
+  if (audience && process.env.GITHUB_ACTIONS === 'true') {
+    const problem = 'The job sets an audience, but gets no OIDC token without the permission "id-token: write"'
+    continueAnonymously(mirror, problem, 'add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
+  }
+}
+
+function continueAnonymously(mirror: OpenMirror, problem: string, remedy = 'correct the token, or remove it'): void {
   if (mirror.profile.strictAccess)
-    stop(
-      mirror,
-      `${problem}. The mirror has strictAccess, so correct the token, or remove it to continue as an anonymous client`,
-    )
+    stop(mirror, `${problem}. The mirror has strictAccess, so ${remedy} to continue as an anonymous client`)
   note(`${problem}. Continuing as an anonymous client.`)
 }
 
@@ -102,16 +109,10 @@ async function noteNewScopes(url: URL, { connection, profile }: OpenMirror, { sc
   )
 }
 
-async function openAs(
-  { url, ca }: MirrorEndpoint,
-  credentials: Credentials | undefined,
-  login?: StoredLogin,
-): Promise<OpenMirror> {
-  const { getToken, source } = credentials ?? {}
+async function openAs({ url, ca }: MirrorEndpoint, credentials: Credentials | undefined): Promise<OpenMirror> {
+  const { getToken, source, identity } = credentials ?? {}
   const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
-    source === LOGIN_SOURCE
-      ? openWithLogin(endpoint, login?.identity)
-      : openConnection(new MirrorConnection(endpoint), false),
+    source === LOGIN_SOURCE ? openWithLogin(endpoint, identity) : openConnection(new MirrorConnection(endpoint), false),
   )
   if (mirror.profile.ignoresToken)
     continueAnonymously(mirror, `The token from ${source} matches no identity or token of ${url.host}`)

@@ -133,6 +133,11 @@ export function coversIdentity(wide: IdentityConfig, narrow: IdentityConfig): bo
   )
 }
 
+/** Identities of one source share its keys. */
+export function sourceOf({ issuer, keys, keysUrl, address }: IdentityConfig): string {
+  return JSON.stringify([issuer, keys ?? [keysUrl, address]])
+}
+
 /** Only discovery needs the issuer to be a URL. */
 function checkKeySource(
   { issuer, keys, keysUrl }: IdentityConfig,

@@ -1,5 +1,5 @@
 import { matchesGlob } from '../terraform/protocol/glob.ts'
-import { checkOwner, coversIdentity, GITHUB, isMandatoryClaim } from './auth-rules.ts'
+import { checkOwner, coversIdentity, GITHUB, isMandatoryClaim, sourceOf } from './auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
 import { allowsNoType, coversPatterns, coversPolicy } from './policy-comparison.ts'
 import type { PolicyRules } from './policy-schema.ts'
@@ -11,14 +11,16 @@ const SINGLE_VALUED =
   /^(?:sub|email|ref|kubernetes\.io\.namespace|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
 
 const ONE_HOLDER = /^(?:sub|email|upn|oid|(?:actor|repository|project)(?:_id|_path)?)$/
+const ENTRA_ID = /^https:\/\/(?:login\.microsoftonline|sts\.windows)\./
 
 type PolicyOf = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
 
 /** Reports tokens and identities that are valid, but probably give other access than was meant. */
-export function reviewAuth({ auth, policies }: Config, report: Report): void {
+export function reviewAuth({ auth, policies, mode, strictAccess }: Config, report: Report): void {
   if (auth === undefined) return
   const policyOf: PolicyOf = ({ policy }) => (policy === undefined ? undefined : policies[policy])
   reviewMissingPolicies(auth, policyOf, report)
+  if (!strictAccess) reviewAnonymous(auth, policyOf, report)
   for (const [index, identity] of auth.identities.entries()) {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
     checkOwner(identity, reportClaims)
@@ -30,13 +32,36 @@ export function reviewAuth({ auth, policies }: Config, report: Report): void {
       .filter((other) => mayShareTokens(other, identity))
       .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
     reviewMissingClaims(identity, stricter, reportClaims)
-    const withFile = stricter.find(({ keys }) => keys !== undefined && keys !== identity.keys)
-    if (withFile === undefined) continue
+    const frozen = stricter.find((other) => (other.keys || mode === 'sealed') && sourceOf(other) !== sourceOf(identity))
+    if (frozen === undefined) continue
+    const keys = frozen.keys ? 'the "keys" file' : "this sealed mirror's stored key set"
     report(
       ['auth', 'identities', index],
-      `if the "keys" file of ${withFile.name} is out of date, its tokens match ${identity.name}, which can allow more; use \`keys: ${JSON.stringify(withFile.keys)}\` for both, or give each its own audience`,
+      `if ${keys} of ${frozen.name} is out of date, its tokens match ${identity.name}, which can allow more; if they have one signer, use \`keys: ${JSON.stringify(frozen.keys ?? identity.keys ?? 'FILE')}\` for both, or else give each its own audience`,
     )
   }
+}
+
+/** With `strictAccess`, a token of a configured issuer is never anonymous. */
+function reviewAnonymous({ anonymous, identities }: AuthConfig, policyOf: PolicyOf, report: Report): void {
+  if (anonymous === 'refuse') return
+  const leadsToAnonymous = (identity: IdentityConfig, claim: string): boolean => {
+    const { [claim]: _, ...rest } = identity.claims
+    const lacking = { ...identity, claims: { sub: '*', ...rest } }
+    return !isMandatoryClaim(identity.issuer, claim) && !identities.some((other) => coversIdentity(other, lacking))
+  }
+  const [first] = identities
+    .filter((each) => !coversPolicy(policyOf(each), policyOf({ policy: anonymous })))
+    .flatMap((each) =>
+      Object.keys(each.claims)
+        .filter((claim) => leadsToAnonymous(each, claim))
+        .map((claim) => ({ claim, name: each.name })),
+    )
+  if (first === undefined) return
+  report(
+    ['auth', 'anonymous'],
+    `a token without the claim "${first.claim}" skips ${first.name} and counts as anonymous, which can allow more; add \`strictAccess: true\` at the top level to reject such tokens`,
+  )
 }
 
 /** Why an identity that blocks one person or repository may not have that effect. */
@@ -49,15 +74,41 @@ function findUnreachedBlock(
     const rules = policyOf(identity)
     return rules !== undefined && allowsNoType(rules) && identity.admin === undefined
   }
-  const namesOne = Object.entries(block.claims).some(([name, value]) => ONE_HOLDER.test(name) && !value.includes('*'))
   const others = all.filter((each) => !isBlock(each))
-  if (!isBlock(block) || !namesOne || others.length === 0) return undefined
+  if (!isBlock(block) || !namesOneHolder(block) || others.length === 0) return undefined
   // An earlier identity for the same holder is a deliberate exception.
   const isBefore = (other: IdentityConfig) => all.indexOf(other) < all.indexOf(block) && !coversIdentity(block, other)
   const first = others.find((other) => isBefore(other) && mayShareTokens(other, block))
   if (first) return `${block.name} does not block a token that matches ${first.name} first; move it above ${first.name}`
-  if (others.some(({ issuer, audience }) => issuer === block.issuer && audience === block.audience)) return undefined
-  return `${block.name} blocks no token that another identity accepts; copy "issuer" and "audience" from the identity that it should override`
+  if (!others.some(({ issuer, audience }) => issuer === block.issuer && audience === block.audience))
+    return `${block.name} blocks no token that another identity accepts; copy "issuer" and "audience" from the identity that it should override`
+  const overridden = others.filter((other) => mayShareTokens(other, block))
+  const isBlockedAt = ({ audience }: IdentityConfig) =>
+    all.some((each) => isBlock(each) && repeatsBlock(each, { ...block, audience }))
+  const open = others.find(
+    (other) => !isBlockedAt(other) && servesHolder({ ...other, audience: block.audience }, block, overridden),
+  )
+  if (open === undefined) return undefined
+  return `${block.name} blocks tokens only for its own audience, and ${open.name} accepts another one; add a copy of ${block.name} with a new name and \`audience: ${JSON.stringify(open.audience)}\``
+}
+
+function namesOneHolder({ claims }: IdentityConfig): boolean {
+  return Object.entries(claims).some(([name, value]) => ONE_HOLDER.test(name) && !value.includes('*'))
+}
+
+/** Entra ID gives a person another `sub` for each audience. */
+function repeatsBlock(other: IdentityConfig, block: IdentityConfig): boolean {
+  const sub = ENTRA_ID.test(block.issuer) && block.claims.sub && other.claims.sub
+  return coversIdentity(other, { ...block, claims: { ...block.claims, ...(sub && { sub }) } })
+}
+
+/** One issuer name may stand for several clusters, or for both jobs and people. Those differ in their keys or their claims. */
+function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: readonly IdentityConfig[]): boolean {
+  const isAlike = (known: IdentityConfig): boolean =>
+    sourceOf(other) === sourceOf(known) &&
+    mayShareTokens(other, known) &&
+    Object.keys(other.claims).every((name) => name in known.claims || name in block.claims)
+  return !namesOneHolder(other) && mayShareTokens(other, block) && overridden.some(isAlike)
 }
 
 /** A pattern for one repository is left alone, because that repository has only one form of `sub`. */

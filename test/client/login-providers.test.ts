@@ -340,7 +340,7 @@ test('a command says when the mirror ignores its token', async () => {
     expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain('as an anonymous client')
 })
 
-test('a job that cannot get its token stops at a mirror with identities, even if that admits anonymous clients', async () => {
+test('a job that cannot get its token stops, unless the mirror has identities only for people', async () => {
   anonymous = 'guests'
   await configure({})
   await logOut(new URL(mirror.url), () => undefined)
@@ -348,7 +348,10 @@ test('a job that cannot get its token stops at a mirror with identities, even if
   await once(github.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(github.address() as AddressInfo).port}/`
   const env = { ACTIONS_ID_TOKEN_REQUEST_URL: url, ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'job' }
-  expect(await run(['client-config'], env)).toMatch(/HTTP 403.*wrong policy/s)
+  expect(await run(['client-config'], env)).toContain('Continuing without credentials')
+  expect(await run(['client-config'], { ...env, TERRAMIRROR_AUDIENCE: 'cli' })).toContain('wrong policy')
+  await configure({}, { name: 'jobs', issuer: 'https://jobs.example.test' })
+  expect(await run(['client-config'], { ...env, TERRAMIRROR_AUDIENCE: '' })).toMatch(/HTTP 403.*wrong policy/s)
 })
 
 test('a login whose ID token leaves out the groups does not get a later identity with its access token', async () => {
@@ -360,26 +363,63 @@ test('a login whose ID token leaves out the groups does not get a later identity
   await expect(signIn()).rejects.toThrow(/left out the claim "groups".*app roles/s)
 })
 
-test('a login whose access token cannot be verified does not get a later identity with its ID token', async () => {
-  await configure({ name: 'contractors', policy: 'guests' }, { claims: {} })
-  const [id_token, access_token] = await Promise.all([sign({ groups: undefined }), sign({ nbf: 2 ** 33 })])
+test.each<[string, () => object, string]>([
+  ['is not valid yet', () => ({ nbf: 2 ** 33 }), 'not valid yet'],
+  ['has no expiry', () => ({ exp: undefined }), 'no valid claim "exp"'],
+  ['has a slash after its audience', () => ({ aud: 'cli/' }), 'spelled differently'],
+  ['has a slash after its issuer', () => ({ iss: `${issuer}/` }), 'spelled differently'],
+  ['has expired at a second issuer', () => ({ iss: V1_ISSUER, exp: 1 }), 'has expired'],
+])('a login whose access token %s does not get a later identity with its ID token', async (_, fault, reason) => {
+  const [id_token, access_token] = await Promise.all([sign({ groups: undefined }), sign(fault())])
   habits.token = () => ({ id_token, access_token })
-  await expect(signIn()).rejects.toThrow('not valid yet')
+  for (anonymous of [undefined, 'guests']) {
+    await configure({ name: 'contractors', policy: 'guests' }, { name: 'v1', issuer: V1_ISSUER }, { claims: {} })
+    await expect(signIn()).rejects.toThrow(reason)
+  }
 })
 
-test.each(['', 'null'])(
-  'the token %j of a failed script is reported, and ends the command with strictAccess',
-  async (token) => {
-    anonymous = 'guests'
-    await logOut(new URL(mirror.url), () => undefined)
-    for (strictAccess of [false, true]) {
-      await configure({})
-      expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain(
-        strictAccess ? 'has strictAccess' : 'Continuing as an anonymous',
-      )
-    }
-  },
-)
+test.each([
+  { aud: 'account', groups: ['contractors'] },
+  { iss: V1_ISSUER, groups: ['contractors'] },
+  { aud: 'cli/' },
+  { aud: 'cli/', groups: [] },
+])('a login ignores an access token that is for another API or would change nothing: %j', async (claims) => {
+  strictAccess = true
+  await configure({ name: 'contractors', claims: { groups: 'contractors' } }, {})
+  const access_token = await sign(claims)
+  habits.token = () => ({ access_token })
+  const login = await signIn()
+  expect(login).toMatchObject({ identity: 'staff', kind: 'id_token' })
+  if (claims.aud) expect(await renew({ ...login, kind: undefined })).not.toBe(access_token)
+})
+
+test('a token that is too large to be checked is reported, and ends the login with strictAccess', async () => {
+  const access_token = await sign({ groups: ['contractors', 'x'.repeat(50_000)] })
+  habits.token = () => ({ access_token })
+  const identities = [{ name: 'contractors', claims: { groups: 'contractors' } }, {}]
+  await configure(...identities)
+  const tell = vi.fn()
+  await signIn(tell)
+  expect(tell).toHaveBeenLastCalledWith(expect.stringContaining('wrong policy'))
+  strictAccess = true
+  await configure(...identities)
+  await expect(signIn()).rejects.toThrow('limit for headers')
+})
+
+test.each<Form>([
+  { TERRAMIRROR_TOKEN: '' },
+  { TERRAMIRROR_TOKEN: 'null' },
+  { GITHUB_ACTIONS: 'true', TERRAMIRROR_AUDIENCE: 'cli' },
+])('a job that is left without a token is told so, and ends with strictAccess: %j', async (env) => {
+  anonymous = 'guests'
+  await logOut(new URL(mirror.url), () => undefined)
+  for (strictAccess of [false, true]) {
+    await configure({})
+    expect(await run(['client-config'], env)).toContain(
+      strictAccess ? 'has strictAccess' : 'Continuing as an anonymous',
+    )
+  }
+})
 
 test('a login that lacks a new scope is told so if it misses an earlier identity', async () => {
   await configure({ name: 'team', claims: { team: 'red' } }, {})
@@ -424,6 +464,15 @@ test('an operator command gets a role that the person earned after the login', a
   await signIn()
   habits.token = async () => ({ id_token: await sign({ groups: ['platform'] }) })
   expect(await run(['stats', '--server', mirror.adminUrl])).toBe('')
+})
+
+test.each([undefined, { role: 'read' }])('a renewal that drops a claim does not raise the role %j', async (admin) => {
+  await configure({ name: 'contractors', admin }, { claims: { sub: 'alice' }, admin: { role: 'write' } })
+  const login = await signIn()
+  habits.token = async () => ({ id_token: await sign({ groups: undefined }) })
+  // Without a role, the command itself renews the login after its first request.
+  if (admin) await renew(login)
+  expect(await run(['stats', '--server', mirror.adminUrl])).toContain('no longer matches the identity contractors')
 })
 
 test('a rejection names the keys file if that lacks the key', async () => {

@@ -137,6 +137,43 @@ test('a block that an outdated key file would lift is reported', async () => {
   await loadStrictly(before(parse(await suggestionFor(before({})))))
 })
 
+test.each([{ keys: '/keys.json' }, { keysUrl: 'https://sso.example/keys' }])(
+  'a block that the stored keys of a sealed mirror would lift is reported: %j',
+  async (source) => {
+    const block = { claims: { sub: 'a' }, policy: 'none' }
+    const sealed = (first: object) => ({
+      mode: 'sealed',
+      auth: { identities: identities(first, source) },
+      policies: { none: {} },
+    })
+    expect(await suggestionFor(sealed(block))).toMatch(/^keys: /)
+    await loadStrictly(sealed({ ...block, ...source }))
+    await loadStrictly(sealed({ claims: block.claims }))
+    await loadStrictly({ ...sealed(block), mode: 'online' })
+  },
+)
+
+describe('a missing claim that leads to the anonymous policy', () => {
+  const team = { claims: { groups: 'a' }, policy: 'TEAM' }
+  const open = (...entries: object[]) => ({
+    auth: { anonymous: 'ALL', identities: identities(...entries) },
+    policies: { TEAM, ALL },
+  })
+
+  test('is reported, except with strictAccess, which rejects such a token', async () => {
+    expect((await load(open(team))).accessWarnings).toEqual([expect.stringMatching(/"groups".*`strictAccess: true`/)])
+    await loadStrictly(open(team))
+  })
+
+  test.each([
+    ['that allows no more', [{ ...team, policy: 'ALL' }]],
+    ['every token has the claim', [{ ...team, claims: { sub: 'a' } }]],
+    ['another identity takes the token', [team, { ...team, claims: { sub: '*' } }]],
+  ])('is not reported if %s', async (_, entries) => {
+    expect((await load(open(...entries))).accessWarnings).toEqual([])
+  })
+})
+
 test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
   "the suggestion for %s matches both forms of GitHub's sub",
   async (sub) => {
@@ -161,6 +198,28 @@ describe('a block of one person or repository', () => {
     ['has a misspelled issuer', [{ ...block, issuer: 'https://sso.example/' }, staff], 'blocks no token'],
   ])('is reported if it %s', async (_, entries, text) => {
     await expect(loadStrictly(inOrder(...entries))).rejects.toThrow(text)
+  })
+
+  test.each([{}, { sub: '*' }, { groups: 'admins' }])('is reported if a second audience accepts %j', async (claims) => {
+    const entries = [block, staff, { audience: 'b', claims }]
+    await loadStrictly(inOrder({ ...block, ...parse(await suggestionFor(inOrder(...entries))) }, ...entries))
+  })
+
+  test.each([
+    ['another cluster', { ...staff, keysUrl: 'https://b.example/keys' }],
+    ['jobs instead of people', { claims: { namespace_id: 1 } }],
+    ['other subjects', { claims: { sub: 'job:*' } }],
+    ['the same person, as an exception', { claims: block.claims }],
+  ])('need not cover an audience for %s', async (_, other) => {
+    await loadStrictly(inOrder(block, staff, { ...other, audience: 'b' }))
+  })
+
+  test('may have another subject for each audience at Entra ID', async () => {
+    const entries = [block, { ...block, audience: 'b', claims: { sub: 'kim-b' } }, staff, { ...staff, audience: 'b' }]
+    await expect(loadStrictly(inOrder(...entries))).rejects.toThrow('only for its own audience')
+    await loadStrictly(
+      inOrder(...entries.map((each) => ({ ...each, issuer: 'https://login.microsoftonline.com/a/v2.0' }))),
+    )
   })
 
   test('needs no change to other identities if GitHub always issues its claim', async () => {

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { LOGIN_PATH, LoginSettings, NO_IDENTITY } from '../../terraform/protocol/login.ts'
+import { LOGIN_PATH, LoginSettings, MISSPELLED, NO_MATCH } from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
@@ -34,6 +34,9 @@ export interface Login extends StoredLogin {
   readonly file: string
 }
 
+/** What the mirror says about a token that it accepts. */
+type Accepted = Readonly<{ identity: string; rank: number; isStrict: boolean }>
+
 /**
  * Signs in at the OIDC provider that a mirror names. Only if the mirror accepts a token is the login stored, and
  * the mirror becomes the default.
@@ -45,7 +48,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
   const { ports, ...settings } = await reachMirror({ url, ca }, undefined, fetchSettings)
   const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
-  const token = await findAccepted(tokens, { url, ca }, settings)
+  const token = await findAccepted(tokens, { url, ca }, settings, options.tell)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
   const replaced = await file.read()
@@ -101,28 +104,27 @@ async function findAccepted(
   tokens: readonly Token[],
   mirror: MirrorEndpoint,
   { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
+  warn: (text: string) => void,
 ): Promise<Token & { identity: string }> {
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
-  let undecided: Error | undefined
-  let best: { token: Token; identity: string; rank: number } | undefined
+  let best: (Accepted & { token: Token }) | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
-      const { identity, rank } = await fetchIdentity(token, mirror)
-      if (rank === 0) return { ...token, identity }
-      if (best === undefined || rank < best.rank) best = { token, identity, rank }
+      const accepted = await fetchIdentity(token, mirror)
+      if (best === undefined || accepted.rank < best.rank) best = { ...accepted, token }
+      if (best.rank === 0) break
     } catch (error) {
       if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
       const rejection = new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
-      failure ??= rejection
-      const isDenied = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 401
-      if (isDenied && !isForeign(token) && !error.message.includes(NO_IDENTITY)) undecided = rejection
+      if (failure === undefined || findPossibleRank(rejection) < findPossibleRank(failure)) failure = rejection
     }
   }
-  // That token might have matched an earlier identity than the accepted one.
-  if (undecided !== undefined) throw undecided
-  if (best !== undefined) return { ...best.token, identity: best.identity }
+  if (best !== undefined) {
+    if (failure !== undefined) checkRejection(failure, best, warn)
+    return { ...best.token, identity: best.identity }
+  }
   const remedy = scopes.includes('openid')
     ? "set the identity's audience to the client ID"
     : 'add openid to auth.login.scopes'
@@ -130,8 +132,24 @@ async function findAccepted(
   throw failure ?? new CommandError(message)
 }
 
+/** @throws the rejection of one token, if that might have matched an earlier identity than the accepted token */
+function checkRejection(rejection: Error, { rank, isStrict }: Accepted, warn: (text: string) => void): void {
+  if (findPossibleRank(rejection) >= rank) return
+  const { cause } = rejection
+  if (isStrict || (isMirrorError(cause) && cause.is('UPSTREAM_STATUS') && cause.fields.upstreamStatus === 401))
+    throw rejection
+  // Behind a reverse proxy that limits headers, the smaller token may be the only way in.
+  warn(`One of your two tokens could not be checked, so you may get the wrong policy: ${rejection.message}`)
+}
+
+/** The rank of the earliest identity that a rejected token might have matched. */
+function findPossibleRank({ message, cause }: Error): number {
+  const matchesNone = !isMirrorError(cause) || Object.values(NO_MATCH).some((reason) => message.includes(reason))
+  return matchesNone ? Number.POSITIVE_INFINITY : Number.parseInt(message.split(`${MISSPELLED}[`)[1] ?? '0', 10)
+}
+
 /** @throws if the mirror does not accept the token */
-async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<{ identity: string; rank: number }> {
+async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<Accepted> {
   const user = nameUser(token)
   return await reachMirror(
     { ...mirror, getToken: async () => token.token },
@@ -139,8 +157,8 @@ async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<{ id
     async (endpoint) => {
       using connection = new MirrorConnection(endpoint)
       // A mirror that also serves anonymous callers ignores a token that matches no identity.
-      const { identity, identityRank = 0 } = await connection.fetchProfile()
-      if (identity !== undefined) return { identity, rank: identityRank }
+      const { identity, identityRank = 0, strictAccess = false } = await connection.fetchProfile()
+      if (identity !== undefined) return { identity, rank: identityRank, isStrict: strictAccess }
       throw new CommandError(`${mirror.url} does not accept ${user}; its operator can find the reason in the log`)
     },
   )

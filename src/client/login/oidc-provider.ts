@@ -4,7 +4,7 @@ import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { OFFLINE_SCOPE, resembles } from '../../terraform/protocol/login.ts'
 import { fetchFollowing, fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { isTransient } from '../token-renewal.ts'
@@ -25,7 +25,7 @@ type Client = Omit<StoredLogin, keyof Token | 'refreshToken'>
 
 /** What a provider has issued. */
 export interface Grant {
-  /** The JWTs for the mirror's audience, the access token first. Many access tokens are opaque, or for another API. */
+  /** The JWTs that are meant for the mirror, valid or not, the access token first. Many access tokens are opaque, or for another API. */
   readonly tokens: readonly Token[]
   readonly refreshToken: string | undefined
 }
@@ -154,8 +154,8 @@ export class OidcProvider {
     const tokens = (['access_token', 'id_token'] as const).flatMap((kind) => {
       const token = response[kind] ?? ''
       const { aud, exp, iat } = readJwtClaims(token)
-      if (typeof exp !== 'number' || ![aud].flat().includes(this.#client.audience)) return []
-      const lifeMs = exp * 1000 - (typeof iat === 'number' ? iat * 1000 : now)
+      if (!resembles(aud, this.#client.audience)) return []
+      const lifeMs = typeof exp === 'number' ? exp * 1000 - (typeof iat === 'number' ? iat * 1000 : now) : 0
       return { token, kind, renewAt: now + lifeMs / 2, expiresAt: now + lifeMs }
     })
     return { tokens, refreshToken: response.refresh_token }

@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { readJwtClaims } from '../jwt-claims.ts'
 import { type GetToken, keepValid, RENEW_AGAIN_MS } from '../token-renewal.ts'
 import { holdSignals, waitIfEnding } from './held-signals.ts'
 import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
@@ -34,7 +35,9 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   // The request uses up the refresh token, so Ctrl-C may not keep its successor from being stored.
   using _signals = holdSignals()
   const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)
-  const token = tokens.find(({ kind }) => kind === (login.kind ?? kind))
+  const token = tokens.find((each) =>
+    login.kind ? each.kind === login.kind : [readJwtClaims(each.token).aud].flat().includes(login.audience),
+  )
   // Without a token too, because the old refresh token may be used up.
   const renewed = { ...login, ...(token ?? { renewAt: login.expiresAt }), refreshToken }
   await file.write(renewed)

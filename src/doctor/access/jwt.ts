@@ -2,7 +2,7 @@ import { decodeJwt, type JWTPayload } from 'jose'
 import { attempt, type MirrorError } from '../../base/errors.ts'
 import { silentLog } from '../../base/log.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { findClaim, findUnmatched } from '../../server/access/claims.ts'
+import { findClaim, findUnmatched, isAddressedTo } from '../../server/access/claims.ts'
 import { Identities, type Identity } from '../../server/access/identities.ts'
 import { IssuerKeys } from '../../server/access/issuer-keys.ts'
 import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
@@ -38,7 +38,7 @@ export async function matchJwt(
   const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
   const decision = await new Identities(identities.map(withLoadedKeys), parts).decide(token)
   const isRejected = decision?.result === 'undecided'
-  const match = identities.find(({ config }) => config === decision?.identity)
+  const match = identities.find(({ config }) => config === decision?.identity && isAddressedTo(config, claims))
   if (decision === undefined || match === undefined) {
     const reasons = identities.map(
       ({ config }) =>

@@ -8,6 +8,7 @@ import { parseJson } from '../../base/json.ts'
 import { readWhole, sendHttp, type TransportError } from '../../base/net/http-transport.ts'
 import type { Credentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
+import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
 import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
@@ -197,6 +198,7 @@ export class AdminClient {
     { signal, silenceMs, accept = 'application/json', upload }: Sending,
   ): Promise<IncomingMessage> {
     const { endpoint, trust, version } = this.#parts
+    const { identity } = this.#parts.token
     const content = body === undefined ? undefined : JSON.stringify(body)
     const target = {
       ...endpoint.target,
@@ -211,6 +213,7 @@ export class AdminClient {
       host: hostHeader(endpoint),
       accept,
       authorization: `Bearer ${token}`,
+      ...(identity && { [REQUIRE_IDENTITY_HEADER]: identity }),
       'user-agent': `terramirror/${version}`,
       ...(content === undefined
         ? {}

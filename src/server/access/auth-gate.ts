@@ -96,20 +96,20 @@ export class AuthGate implements Gate {
     if (account !== undefined) return this.#admit(account)
     const { identities, now } = this.#parts
     const verified = this.#jwts.get(digest)
-    if (verified !== undefined && now() < verified.validUntil)
-      return this.#keepIdentity(verified.caller, requiredIdentity)
+    const isAsRequired = requiredIdentity === undefined || requiredIdentity === verified?.caller.fields.caller
+    if (verified !== undefined && now() < verified.validUntil && isAsRequired) return verified.caller
     if (identities !== undefined) return this.#byJwt(identities, token, digest, requiredIdentity)
     // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
     return (token.startsWith('eyJ') && this.anonymous) || this.#unknown(token)
   }
 
   async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
-    const decision = await identities.decide(token)
+    const decision = await identities.decide(token, requiredIdentity)
     if (decision === undefined) return this.#unknown(token, requiredIdentity)
     if (decision.result === 'yes') {
       const caller = this.#callerOf(decision.identity, decision.holder)
       this.#jwts.set(digest, { caller, validUntil: decision.validUntil })
-      return this.#keepIdentity(caller, requiredIdentity)
+      return caller
     }
     if (decision.result === 'undecided' || requiredIdentity || this.anonymous === undefined) throw decision.error
     this.#parts.log.info({ err: decision.error }, 'a JWT matches no identity, so its client is treated as anonymous')
@@ -117,15 +117,6 @@ export class AuthGate implements Gate {
     if (fields.holder === undefined) return this.anonymous
     // If the job then misses something, the operator looks for its project.
     return ignoreToken(this.anonymous, { project: nameOf(fields.holder), ignoredToken: messageOf(cause) })
-  }
-
-  /** Some providers leave claims out of a renewed token. A later identity would silently apply another policy. */
-  #keepIdentity(caller: Caller, required: string | undefined): Caller {
-    const earlier = this.#parts.auth.identities.slice(0, caller.identityRank)
-    if (!earlier.some(({ name }) => name === required)) return caller
-    const reason = `it no longer matches the identity ${required}, and would get the policy of ${caller.fields.caller}`
-    const message = `the JWT was rejected: ${reason}; sign in again`
-    throw new MirrorError('TOKEN_REFUSED', message, { ...caller.fields, reason })
   }
 
   #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {

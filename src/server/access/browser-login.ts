@@ -6,10 +6,10 @@ import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
-import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE, resembles } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
-import { hasAudience, rulesOf } from './claims.ts'
+import { rulesOf } from './claims.ts'
 import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
 import type { Identities } from './identities.ts'
 
@@ -86,9 +86,9 @@ export class OidcBrowserLogin implements BrowserLogin {
         resource ? { resource } : {},
       )
       .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
-    const isOurs = hasAudience(attempt(() => decodeJwt(accessToken)) ?? {}, identity.audience)
+    const isOurs = resembles(attempt(() => decodeJwt(accessToken))?.aud, identity.audience)
     // An ID token is issued for the client that requested it, and the grant has checked that.
-    const byId = await identities.decide(idToken, identity.audience)
+    const byId = await identities.decide(idToken, undefined, identity.audience)
     const decisions = [byId, isOurs ? await identities.decide(accessToken) : undefined]
     // A claim may be in only one of the tokens, so the first identity that either one reaches counts.
     for (const account of this.accounts) {

@@ -3,18 +3,20 @@ import type { TokenHolder } from '../../base/token-holder.ts'
 import { isMandatoryClaim } from '../../config/auth-rules.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
+import { resembles } from '../../terraform/protocol/login.ts'
 
 /** Unless the result is yes, `mismatch` says why, for operators. `missing` names a claim that the token lacks. */
 export type Match = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
 
-/** Compares the audience and the claims of a token with an identity of its issuer. */
+/** Compares the issuer, the audience and the claims of a token with an identity. */
 export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): Match {
-  const { name, audience, admin } = identity
+  const { name, issuer, audience, admin } = identity
   // Some providers call every address unverified, so only an admin role depends on it.
   const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
   const unmatched = findUnmatched({ ...identity.claims, ...verified }, claims)
   const differing = unmatched.find(([claim]) => !isLeftOut(claims, claim, isStrict))
-  const certain = hasAudience(claims, audience) ? differing : ['aud', audience]
+  const misdirected = claims.iss === issuer ? ['aud', audience] : ['iss', issuer]
+  const certain = isAddressedTo(identity, claims) ? differing : misdirected
   const [claim, pattern] = certain ?? unmatched[0] ?? []
   if (claim === undefined) return { result: 'yes' }
   const value = JSON.stringify(findClaim(claims, claim))?.slice(0, 120)
@@ -30,14 +32,10 @@ function isLeftOut(claims: JWTPayload, name: string, isStrict: boolean): boolean
   return names.some((each) => each === name || each === /[^/.]+/.exec(name)?.[0])
 }
 
-/** True if a token that matches no identity must not count as one for an origin. */
-export function isMeantFor(identity: IdentityConfig, claims: JWTPayload, isStrict = false): boolean {
-  const { issuer, audience } = identity
-  const plain = (url: string) => url.toLowerCase().replace(/^https?:\/\/|(?::443)?\/?$/g, '')
-  const isForUs = [claims.aud].flat().some((each) => typeof each === 'string' && plain(each) === plain(audience))
-  if (isStrict) return isForUs || claims.iss === issuer
-  const isMisspelled = claims.iss === issuer ? !hasAudience(claims, audience) : plain(`${claims.iss}`) === plain(issuer)
-  return isForUs && isMisspelled && matchClaims(identity, { ...claims, aud: audience }).result !== 'no'
+/** True if only the spelling of its audience or issuer rules out a token of this issuer. */
+export function isMisspelledFor(identity: IdentityConfig, claims: JWTPayload): boolean {
+  const { result } = matchClaims(identity, { ...claims, iss: identity.issuer, aud: identity.audience })
+  return result !== 'no' && resembles(claims.aud, identity.audience) && !isAddressedTo(identity, claims)
 }
 
 /** What links and sessions of an identity are bound to. */
@@ -45,8 +43,8 @@ export function rulesOf({ issuer, audience, claims }: IdentityConfig): unknown[]
   return [issuer, audience, Object.entries(claims).sort()]
 }
 
-export function hasAudience({ aud }: JWTPayload, audience: string): boolean {
-  return [aud].flat().includes(audience)
+export function isAddressedTo({ issuer, audience }: IdentityConfig, { iss, aud }: JWTPayload): boolean {
+  return iss === issuer && [aud].flat().includes(audience)
 }
 
 export function trustsUnverifiedEmail({ claims: required }: IdentityConfig, claims: JWTPayload): boolean {

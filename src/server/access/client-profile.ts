@@ -39,7 +39,9 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
   const programs = (view.servesPrograms?.() ? Object.values(PROGRAMS) : [])
     .filter(({ address }) => view.filter?.allowsAddress({ kind: 'provider', address }) !== false)
     .map(({ name }) => name)
-  const rules = { hasIdentities: config.auth?.identities[0] && true, strictAccess: config.strictAccess || undefined }
+  const { identities = [], login } = config.auth ?? {}
+  const hasOnlyLogins = login && identities.every(({ issuer }) => issuer === identities[0]?.issuer)
+  const rules = { hasIdentities: identities[0] && true, hasOnlyLogins, strictAccess: config.strictAccess || undefined }
   return { ...rules, origins, git: Object.fromEntries(git), ...(programs.length > 0 && { programs }) }
 }
 

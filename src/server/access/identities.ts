@@ -3,8 +3,8 @@ import { attempt, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { CLAIM_LEFT_OUT, CLOCK_SKEW_SECONDS, NO_IDENTITY } from '../../terraform/protocol/login.ts'
-import { findHolder, hasAudience, isMeantFor, type Match, matchClaims, trustsUnverifiedEmail } from './claims.ts'
+import { CLAIM_LEFT_OUT, CLOCK_SKEW_SECONDS, MISSPELLED, NO_MATCH, resembles } from '../../terraform/protocol/login.ts'
+import { findHolder, isAddressedTo, isMisspelledFor, type Match, matchClaims, trustsUnverifiedEmail } from './claims.ts'
 import type { Decision } from './gate.ts'
 import type { Failure, IssuerKeys } from './issuer-keys.ts'
 
@@ -24,7 +24,7 @@ export interface Identity {
 }
 
 /** An identity of a token's issuer. `failure` is set if its source did not verify the token. */
-type Candidate = Identity & Match & { failure?: Failure }
+type Candidate = Identity & Match & { rank: number; failure?: Failure | undefined }
 
 /** Decides about the JWTs of jobs, pods and people. */
 export class Identities {
@@ -36,40 +36,50 @@ export class Identities {
     this.#parts = parts
   }
 
-  /** Finds the first identity that cannot be ruled out. Undefined unless it is a JWT. `audience` is added to its own. */
-  async decide(token: string, audience?: string): Promise<Decision | undefined> {
+  /**
+   * Finds the first identity that cannot be ruled out. Undefined unless it is a JWT. `audience` is added to its own.
+   * Some providers leave claims out of a renewed token, so no identity after the `required` one is accepted.
+   */
+  async decide(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
     const claims = attempt(() => decodeJwt(token))
     if (typeof claims?.iss !== 'string') return undefined
     if (audience !== undefined) claims.aud = [audience, claims.aud ?? []].flat()
-    const { candidates, signer } = await this.#examine(token, claims)
+    const { candidates, misspelled, signer } = await this.#examine(token, claims)
     // Kubernetes clusters share an issuer name, so a token may belong to another source.
-    const isOfOther = ({ keys, failure }: Candidate) => failure?.isCertain && signer?.keys.isUnrelatedTo(keys)
-    const found = candidates.find((each) => each.result !== 'no' && !isOfOther(each))
+    const isPossible = ({ failure }: Candidate) => !(signer && failure?.isCertain)
+    const found = candidates.find((each) => each.result !== 'no' && isPossible(each))
     const refuse = (reason: string) => refusal(reason, candidates, claims, signer !== undefined)
-    const addressed = [found, signer, ...candidates].find((each) => each && hasAudience(claims, each.config.audience))
+    const addressed = [found, signer, ...candidates].find((each) => each && isAddressedTo(each.config, claims))
     const error = addressed && this.#findError(addressed, claims, refuse)
     if (error) return { result: 'undecided', identity: found?.config, error }
+    if (found && this.#identities.slice(0, found.rank).some(({ config }) => config.name === required))
+      return { result: 'undecided', error: refuse(`it no longer matches the identity ${required}, so sign in again`) }
     if (found) return this.#accept(found.config, candidates.slice(0, candidates.indexOf(found)), claims)
-    const misdirected = candidates[0] ? 'it was issued for another audience' : 'its issuer is not configured here'
-    const isOurs = this.#identities.some(({ config }) => isMeantFor(config, claims, this.#parts.isStrict))
-    return {
-      result: isOurs ? 'undecided' : 'no',
-      error: refuse(addressed ? NO_IDENTITY : misdirected),
-    }
+    const missed = signer && misspelled.find(isPossible)
+    if (missed) return { result: 'undecided', identity: missed.config, error: refuse(`${MISSPELLED}[${missed.rank}]`) }
+    const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
+    const isOurs = hasIssuer || this.#identities.some(({ config }) => resembles(claims.aud, config.audience))
+    const reason = addressed ? NO_MATCH.claims : NO_MATCH[hasIssuer ? 'audience' : 'issuer']
+    return { result: misspelled[0] || (isOurs && this.#parts.isStrict) ? 'undecided' : 'no', error: refuse(reason) }
   }
 
-  /** Each source verifies the token at most once. Those that can decide go first, so no other outage causes a delay. */
+  /** Finds the source that signed the token. Those that can decide go first, so no other outage causes a delay. */
   async #examine(token: string, claims: JWTPayload) {
     const candidates: Candidate[] = this.#identities
-      .filter(({ config }) => config.issuer === claims.iss)
+      .flatMap((each, rank) => (resembles(claims.iss, each.config.issuer) ? { ...each, rank } : []))
       .map((each) => ({ ...each, ...matchClaims(each.config, claims, this.#parts.isStrict) }))
-    const addressed = candidates.filter(({ config }) => hasAudience(claims, config.audience))
-    for (const next of [...addressed.filter(({ result }) => result !== 'no'), ...addressed, ...candidates]) {
+    const addressed = candidates.filter(({ config }) => isAddressedTo(config, claims))
+    const matching = addressed.filter(({ result }) => result !== 'no')
+    const misspelled = candidates.filter(({ config }) => isMisspelledFor(config, claims))
+    for (const next of [...matching, ...addressed, ...misspelled, ...candidates]) {
       const failure = next.failure ?? (await next.keys.check(token))
-      if (failure === undefined) return { candidates, signer: next }
       for (const each of candidates) if (each.keys === next.keys) each.failure = failure
+      if (failure) continue
+      for (const each of [...matching, ...misspelled])
+        if (each.failure?.isCertain) each.failure = await each.keys.check(token, next.keys)
+      return { candidates, misspelled, signer: next }
     }
-    return { candidates }
+    return { candidates, misspelled }
   }
 
   #findError(candidate: Candidate, claims: JWTPayload, refuse: (reason: string) => MirrorError) {

@@ -44,14 +44,17 @@ export class IssuerKeys {
   #loading: Promise<void> | undefined
   #askedAt = 0
   #askedForUnknownAt = 0
+  /** On the monotonic clock, because their order counts. */
+  #loadBeganAt = 0
+  #sawNewKeyAt = 0
 
   constructor(parts: IssuerKeysParts) {
     this.#parts = parts
     if (parts.known) this.#use(parts.known)
   }
 
-  /** Undefined if this source has signed the token. If no known key fits, the keys are loaded again. */
-  async check(token: string): Promise<Failure | undefined> {
+  /** Undefined if this source has signed the token. `signer` is another source that has verified it. */
+  async check(token: string, signer?: IssuerKeys): Promise<Failure | undefined> {
     const { issuer, isFile, now, findShared } = this.#parts
     const hasKeys = this.#keys !== undefined
     const isDue = !isYoung(now() - this.#askedAt, hasKeys ? FRESH_MS : RETRY_MS)
@@ -71,25 +74,27 @@ export class IssuerKeys {
       this.#askedForUnknownAt = now()
       if (!isDue) this.#load()
     }
+    // Keys that were loaded before the signer's newest key prove nothing. A forged token cannot cause this load.
+    const since = signer ? signer.#sawNewKeyAt : 0
+    if (this.#loadBeganAt < since) this.#load()
     await this.#waitForKeys(WAIT_MS)
-    const isDown = this.#failure !== undefined || this.#loading !== undefined
+    // Sources that have had a key in common belong to one signer. If they disagree, one is out of date.
+    const isRelated = signer && [...this.#seen].some((key) => signer.#seen.has(key))
+    const isStale = this.#failure || this.#loading || this.#loadBeganAt < since || isRelated
     const failure = await checkSignature(token, this.#keys, isFile)
-    return failure && isDown ? { reason: `${failure.reason}, and newer keys could not be loaded` } : failure
-  }
-
-  /** Sources that have had a key in common belong to one signer. If they disagree, one is out of date. */
-  isUnrelatedTo(other: IssuerKeys): boolean {
-    return ![...this.#seen].some((key) => other.#seen.has(key))
+    return failure && isStale ? { reason: `${failure.reason}, and newer keys could not be loaded` } : failure
   }
 
   #use(keySet: JSONWebKeySet): void {
     this.#keys = createLocalJWKSet(keySet)
+    if (keySet.keys.some(({ n, x }) => !this.#seen.has(n ?? x))) this.#sawNewKeyAt = performance.now()
     for (const { n, x } of keySet.keys) this.#seen.add(n ?? x)
   }
 
   #load(): void {
     const { issuer, load, now, log } = this.#parts
     this.#askedAt = now()
+    if (this.#loading === undefined) this.#loadBeganAt = performance.now()
     this.#loading ??= load()
       .then((keys) => {
         this.#use(keys)

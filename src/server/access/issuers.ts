@@ -4,6 +4,7 @@ import { MirrorError } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
 import { decodeText } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
+import { sourceOf } from '../../config/auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { readPem } from '../../config/ca-files.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
@@ -137,19 +138,14 @@ export class Issuers {
     if (upstreams === undefined) log.warn(sealed(settingOf(config, all)).message)
     const id = [sourceOf(config), ...connectionsOf(config, all).keys()].join()
     const known = await this.findStoredKeys(config, all)
-    // In a sealed mirror, only a file can have newer keys, so without one the stored keys count as current.
-    if (known && !upstreams && !all.some(({ issuer, keys }) => issuer === config.issuer && keys))
-      return new IssuerKeys({ ...parts, known, load: async () => known })
+    // A sealed mirror never gets newer keys, so the stored ones count as current, like those of a file.
+    if (known && !upstreams) return new IssuerKeys({ ...parts, known, load: async () => known })
     // A sealed replica would never learn that a key was withdrawn.
     const findShared = async () => upstreams && (await fleet?.find(recordKey(config)))
     const keys = this.#fetched.get(id) ?? new IssuerKeys({ ...parts, known, findShared })
     this.#fetched.set(id, keys)
     return keys
   }
-}
-
-function sourceOf({ issuer, keys, keysUrl, address }: IdentityConfig): string {
-  return JSON.stringify([issuer, keys ?? [keysUrl, address]])
 }
 
 /** One identity for each way to connect to the source of `config`. */

@@ -3,6 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
+import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import type { Decision, IdentityMatch } from '../access/gate.ts'
 
 /** A person or program that may use the admin API. */
@@ -42,7 +43,7 @@ export type TokenRefusal =
   | { readonly refusal: 'wrong' | 'expired'; readonly name?: string; readonly error: Error }
 
 /** As `Identities.decide`. Returns undefined if there are no identities. */
-type VerifyJwt = (token: string) => Promise<Decision | undefined> | undefined
+type VerifyJwt = (token: string, requiredIdentity?: string) => Promise<Decision | undefined> | undefined
 
 const authenticated = new WeakMap<IncomingMessage, Operator>()
 
@@ -67,12 +68,12 @@ export class Operators {
 
   /** Finds the operator of a request by its bearer token, and remembers it for `operatorOf`. Never rejects. */
   async authenticate(incoming: IncomingMessage): Promise<Operator | TokenRefusal> {
-    const { authorization } = incoming.headers
+    const { authorization, [REQUIRE_IDENTITY_HEADER]: requiredIdentity } = incoming.headers
     if (authorization === undefined) return { refusal: 'missing' }
     const [, token] = /^Bearer +(\S+) *$/i.exec(authorization) ?? []
     if (token === undefined) return { refusal: 'wrong' }
     const known = this.identify(token)
-    const operator = 'name' in known ? known : await this.#identifyJwt(token)
+    const operator = 'name' in known ? known : await this.#identifyJwt(token, requiredIdentity?.toString())
     if (!('refusal' in operator)) attributeTo(incoming, operator)
     return operator
   }
@@ -94,9 +95,9 @@ export class Operators {
     return [this.#main, ...this.#named].filter(({ expires }) => expires === undefined || this.#now() < expires)
   }
 
-  async #identifyJwt(token: string): Promise<Operator | TokenRefusal> {
+  async #identifyJwt(token: string, requiredIdentity?: string): Promise<Operator | TokenRefusal> {
     try {
-      const verified = await this.#verifyJwt(token)
+      const verified = await this.#verifyJwt(token, requiredIdentity)
       if (verified === undefined) return { refusal: 'wrong' }
       if (verified.result !== 'yes') throw verified.error
       const { identity, holder, mismatches = [] } = verified

@@ -49,7 +49,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   const { operations, ready, identity, onHandshakeFailure } = options
   await using opened = new AsyncDisposableStack()
   const token = await openAdminToken(config.token, stateDir)
-  const operators = new Operators(token, now, (jwt) => access.identities?.decide(jwt))
+  const operators = new Operators(token, now, (jwt, required) => access.identities?.decide(jwt, required))
   operators.replace(config.tokens ?? {})
   const journal = opened.use(await state.journal(AUDIT_JOURNAL))
   const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })

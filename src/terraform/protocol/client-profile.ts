@@ -30,6 +30,8 @@ export const ClientProfile = z.object({
   identityRank: z.number().optional(),
   /** Set if the mirror has identities, so that a JWT may change the caller's policy. */
   hasIdentities: z.boolean().optional(),
+  /** True if all identities have the issuer at which people sign in, so that none is for GitHub Actions. */
+  hasOnlyLogins: z.boolean().optional(),
   /** Set if a caller whose token was rejected must not continue without it. */
   strictAccess: z.boolean().optional(),
   /** Set if the caller is anonymous although it sent a token, other than a JWT of another issuer. */

@@ -13,8 +13,21 @@ export const CLOCK_SKEW_SECONDS = 60
 /** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
 export const CLAIM_LEFT_OUT = 'its issuer left out the claim'
 
-/** Part of the message for a verified JWT that certainly has no identity. `terramirror login` looks for it. */
-export const NO_IDENTITY = 'its claims match no identity'
+/** Parts of the message for a JWT that certainly has no identity. `terramirror login` looks for them. */
+export const NO_MATCH = {
+  claims: 'its claims match no identity',
+  audience: 'it was issued for another audience',
+  issuer: 'its issuer is not configured here',
+}
+
+/** In the message for a verified JWT, this comes before `[INDEX]` of the identity. `terramirror login` reads that index. */
+export const MISSPELLED = 'its audience or issuer is spelled differently in auth.identities'
+
+/** True if the claim `aud` or `iss` has the expected value, apart from case, scheme, `:443` and a final slash. */
+export function resembles(claim: unknown, expected: string): boolean {
+  const plain = (url: string) => url.toLowerCase().replace(/^https?:\/\/|(?::443)?\/?$/g, '')
+  return [claim].flat().some((each) => typeof each === 'string' && plain(each) === plain(expected))
+}
 
 /** What a public client needs to get a token for the mirror from an OIDC provider. None of it is secret. */
 export const LoginSettings = z.object({

@@ -1,6 +1,7 @@
 import { createPrivateKey, hash, X509Certificate } from 'node:crypto'
+import { writeFile } from 'node:fs/promises'
 import { SignJWT } from 'jose'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import type { IdentityConfig } from '../../../src/config/auth-schema.ts'
 import { findUnmatched } from '../../../src/server/access/claims.ts'
@@ -163,6 +164,31 @@ describe('stored keys', () => {
       expect(await clusters.decide(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
     },
   )
+
+  test.each([
+    ['another cluster', [jwk], { result: 'yes', identity: { name: 'blue' } }],
+    ['the same signer', [other, jwk], { result: 'undecided', identity: { name: 'red' } }],
+  ])('in a sealed mirror are compared with the key file of %s', async (_, keys, decision) => {
+    const red = { ...usual, name: 'red' }
+    const all = [red, { ...usual, name: 'blue', keys: 'blue.json' }]
+    await writeFile('blue.json', JSON.stringify({ keys }))
+    const stored = new Map()
+    await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, all)
+    expect(await (await issuersWith(stored).open(all)).decide(key.jwt())).toMatchObject(decision)
+  })
+
+  test("are loaded once more for another cluster's new key, and not for each token", async () => {
+    const [red, blue] = [vi.fn(async () => ({ keys: [other] })), vi.fn(async () => ({ keys: [jwk] }))]
+    const parts = { issuer: ISSUER, known: undefined, now: () => 1e12, log: silentLog() }
+    const all = Object.entries({ red, blue }).map(([name, load]) => ({
+      config: { ...usual, name },
+      keys: new IssuerKeys({ ...parts, load }),
+    }))
+    const clusters = new Identities(all, parts)
+    for (const each of [key, new IssuerKey(), key])
+      expect((await clusters.decide(each.jwt()))?.result).toBe(each === key ? 'yes' : 'undecided')
+    expect(red).toHaveBeenCalledTimes(2)
+  })
 
   test('of another replica count only while the issuer is down', async () => {
     let inBucket: KeySet | undefined

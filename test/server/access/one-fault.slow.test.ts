@@ -14,7 +14,7 @@ const MATCHING = [{ groups: 'contractors' }, { sub: 'kim' }, { tid: 'acme' }, { 
 const NOT_MATCHING = [{ sub: 'lee' }, { groups: 'staff' }]
 const NAMESPACES = { nothing: [], red: ['red'], both: ['red', 'blue'] }
 const policies = { nothing: {}, red: { providers: { include: [`${HOST}/red/*`] } }, both: { providers: {} } }
-const [key, nextKey, clusterKey] = [new IssuerKey(), new IssuerKey(), new IssuerKey()]
+const [key, nextKey, thirdKey, clusterKey] = [new IssuerKey(), new IssuerKey(), new IssuerKey(), new IssuerKey()]
 
 const identities = fc.record({
   // `cluster` has the same issuer name, but other keys.
@@ -33,6 +33,17 @@ const setups = fc.record({
 type Setup = (typeof setups extends fc.Arbitrary<infer T> ? T : never) & { strictAccess: boolean }
 type Door = 'download' | 'admin' | Setup['browser']
 
+const USUAL = { source: 'url', policy: 'red', leeway: '60s', isAdmin: false, omitsCa: false } as const
+/** Few generated setups have so much to gain, from two sources of one signer. */
+const NARROW_THEN_WIDE: Omit<Setup, 'strictAccess'> = {
+  identities: [
+    { ...USUAL, claims: MATCHING[0] ?? {} },
+    { ...USUAL, claims: MATCHING[3] ?? {}, source: 'discovery', policy: 'both', isAdmin: true },
+  ],
+  anonymous: 'both',
+  browser: 'catalog',
+}
+
 /** `who` is the name of an identity, `anonymous`, or `error`. The admin listener shows only `access`. */
 interface Outcome {
   readonly who?: string
@@ -43,8 +54,8 @@ const REJECTED: Outcome = { who: 'error', access: [] }
 interface Fault {
   readonly claims?: object
   readonly key?: IssuerKey
-  /** Makes the provider issue a JWT as the access token too, with these changes. */
-  readonly accessToken?: object
+  /** Makes the provider issue a JWT as the access token too, with this fault. */
+  readonly accessToken?: Fault
   readonly clockMs?: number
   /** The documented exceptions: where the token may end up without `strictAccess`. */
   readonly mayBecome?: 'anonymous' | 'a later identity'
@@ -53,7 +64,7 @@ interface Fault {
 const FAULTS: Record<string, Fault> = {
   'groups left out': {
     claims: { groups: undefined, _claim_names: { groups: 'a' } },
-    accessToken: { groups: undefined },
+    accessToken: { claims: { groups: undefined } },
   },
   hasgroups: { claims: { groups: undefined, hasgroups: true } },
   'no groups': { claims: { groups: undefined }, mayBecome: 'a later identity' },
@@ -153,7 +164,7 @@ function issue(fault: Fault, claims: object = {}): string {
 async function signIn(url: string, fault: Fault): Promise<{ cookie: string } | undefined> {
   const { location, cookie } = await get(`${url}sso`)
   const { state, nonce } = Object.fromEntries(new URL(location).searchParams)
-  const access_token = fault.accessToken ? issue({ claims: fault.accessToken }) : 'opaque'
+  const access_token = fault.accessToken ? issue(fault.accessToken) : 'opaque'
   serve('token', { token_type: 'Bearer', access_token, id_token: issue(fault, { aud: 'web', nonce }) })
   const session = await get(`${url}callback?code=a&state=${state}`, { cookie })
   return session.ok ? { cookie: session.cookie } : undefined
@@ -188,6 +199,13 @@ async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<v
     expect(usual.access, `${name}, ${door}`).toEqual(expect.arrayContaining(access))
     if (!movesOn || who === 'anonymous') expect([usual.who, 'error'], `${name}, ${door}`).toContain(who)
   }
+  if (!fault.mayBecome && !fault.accessToken) {
+    // Only the access token has the group that decides, and only that token is broken.
+    const { who, access } = await observe(setup.browser, { claims: { groups: ['others'] }, accessToken: fault })
+    const usual = predict(setup, setup.browser)
+    expect(usual.access, `${name}, access token`).toEqual(expect.arrayContaining(access))
+    expect([usual.who, 'error'], `${name}, access token`).toContain(who)
+  }
   aheadMs -= fault.clockMs ?? 0
 }
 
@@ -198,6 +216,16 @@ async function breakEachThing(setup: Setup): Promise<void> {
   aheadMs += 60_000
   for (const door of ['download', 'admin', setup.browser] as const)
     expect(await observe(door, {}), `nothing broken, ${door}`).toEqual(predict(setup, door))
+  // An access token does no harm if it is for another API, or if it would not change the identity.
+  for (const accessToken of [
+    { claims: { aud: 'account', groups: ['staff'] } },
+    { claims: { aud: issuer(), groups: ['staff'] }, key: thirdKey },
+    { claims: { iss: 'https://sts.example.test/', groups: ['staff'] } },
+    { claims: { aud: AUDIENCE.slice(0, -1) } },
+  ])
+    expect(await observe(setup.browser, { accessToken }), JSON.stringify(accessToken.claims)).toEqual(
+      predict(setup, setup.browser),
+    )
   for (const [name, fault] of Object.entries(FAULTS)) await expectNoGain(setup, name, fault)
   await expectNoGain(setup, 'issuer with slash', { claims: { iss: `${issuer()}/` } })
   await expectNoGain(setup, 'unpublished key', { key: nextKey })
@@ -219,6 +247,14 @@ async function replaceKey(setup: Setup): Promise<void> {
     key: nextKey,
     ...(source === 'file' && { mayBecome: 'a later identity' }),
   })
+  if (source === undefined || source === 'file') return
+  await configure(setup)
+  for (const each of [key, nextKey]) {
+    publish([each])
+    await observe('download', { key: each })
+  }
+  publish([thirdKey])
+  await expectNoGain(setup, 'key replaced twice in a minute', { key: thirdKey })
 }
 
 test.for([false, true])(
@@ -231,7 +267,7 @@ test.for([false, true])(
       await breakEachThing(setup)
       await replaceKey(setup)
     })
-    await fc.assert(property, { numRuns: 8, endOnFailure: true })
+    await fc.assert(property, { numRuns: 8, examples: [[NARROW_THEN_WIDE]], endOnFailure: true })
   },
 )
 
@@ -239,14 +275,7 @@ test.for([
   [false, 'anonymous'],
   [true, 'error'],
 ] as const)('with strictAccess: %s, an ended session and a deleted token give: %s', async ([strictAccess, who]) => {
-  const person = {
-    source: 'url',
-    claims: { sub: 'kim' },
-    policy: 'red',
-    leeway: '60s',
-    isAdmin: false,
-    omitsCa: false,
-  } as const
+  const person = { ...USUAL, claims: { sub: 'kim' } }
   await configure({ identities: [person], anonymous: 'both', browser: 'catalog', strictAccess })
   publish([key])
   const session = { ...(await signIn(mirror.url, {})) }
