@@ -12,6 +12,7 @@ import type { Identities } from './identities.ts'
 import type { SignedLinks } from './signed-links.ts'
 
 const MAX_REMEMBERED_JWTS = 10_000
+const TRUNCATED_JWT = /^eyJ[\w-]*\.[\w-]*$/
 const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
 
 export interface AuthGateParts {
@@ -128,8 +129,8 @@ export class AuthGate implements Gate {
   }
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
-  #unknown(token: string, requiredIdentity?: string): Caller {
-    const isOurs = requiredIdentity || (this.#parts.isStrict && token.startsWith(TOKEN_PREFIX))
+  #unknown(token: string, required?: string): Caller {
+    const isOurs = required || (this.#parts.isStrict && (token.startsWith(TOKEN_PREFIX) || TRUNCATED_JWT.test(token)))
     const { login } = this.#parts.auth
     const hint = login === undefined ? '' : '; "terraform login" works only if the provider\'s access tokens are JWTs'
     if (this.anonymous && !isOurs) return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })

@@ -42,7 +42,8 @@ export class Identities {
    */
   async decide(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
     const claims = attempt(() => decodeJwt(token))
-    if (typeof claims?.iss !== 'string') return undefined
+    const isForUs = this.#identities.some(({ config }) => resembles(claims?.aud, config.audience))
+    if (!claims || (typeof claims.iss !== 'string' && !(isForUs && this.#parts.isStrict))) return undefined
     if (audience !== undefined) claims.aud = [audience, claims.aud ?? []].flat()
     const { candidates, misspelled, signer } = await this.#examine(token, claims)
     // Kubernetes clusters share an issuer name, so a token may belong to another source.
@@ -58,9 +59,9 @@ export class Identities {
     const missed = signer && misspelled.find(isPossible)
     if (missed) return { result: 'undecided', identity: missed.config, error: refuse(`${MISSPELLED}[${missed.rank}]`) }
     const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
-    const isOurs = hasIssuer || this.#identities.some(({ config }) => resembles(claims.aud, config.audience))
+    const isOurs = misspelled.length > 0 || (this.#parts.isStrict && (hasIssuer || isForUs))
     const reason = addressed ? NO_MATCH.claims : NO_MATCH[hasIssuer ? 'audience' : 'issuer']
-    return { result: misspelled[0] || (isOurs && this.#parts.isStrict) ? 'undecided' : 'no', error: refuse(reason) }
+    return { result: isOurs ? 'undecided' : 'no', error: refuse(reason) }
   }
 
   /** Finds the source that signed the token. Those that can decide go first, so no other outage causes a delay. */

@@ -74,6 +74,7 @@ const FAULTS: Record<string, Fault> = {
   'audience without slash': { claims: { aud: AUDIENCE.slice(0, -1) } },
   'another audience': { claims: { aud: 'sts.example.test' }, mayBecome: 'anonymous' },
   'another issuer': { claims: { iss: `${ISSUER}/v1` }, mayBecome: 'anonymous' },
+  'no issuer': { claims: { iss: undefined }, mayBecome: 'anonymous' },
   'clock behind': { clockMs: -HOUR },
   'clock ahead': { clockMs: 2 * HOUR },
 }
@@ -274,16 +275,20 @@ test.for([false, true])(
 test.for([
   [false, 'anonymous'],
   [true, 'error'],
-] as const)('with strictAccess: %s, an ended session and a deleted token give: %s', async ([strictAccess, who]) => {
-  const person = { ...USUAL, claims: { sub: 'kim' } }
-  await configure({ identities: [person], anonymous: 'both', browser: 'catalog', strictAccess })
-  publish([key])
-  const session = { ...(await signIn(mirror.url, {})) }
-  expect((await download(session)).who).toBe('id0')
-  aheadMs = 13 * HOUR
-  expect((await download(session)).who).toBe(who)
-  expect((await get(`${mirror.url}sign-out`, session)).cookie).toBe('terramirror-session=')
-  expect((await download({ authorization: 'Bearer tmr_deleted' })).who).toBe(who)
-  for (const token of ['of-the-origin', key.jwt({ aud: 'the origin' })])
-    expect((await download({ authorization: `Bearer ${token}` })).who).toBe('anonymous')
-})
+] as const)(
+  'with strictAccess: %s, an ended session and a deleted or truncated token give: %s',
+  async ([strictAccess, who]) => {
+    const person = { ...USUAL, claims: { sub: 'kim' } }
+    await configure({ identities: [person], anonymous: 'both', browser: 'catalog', strictAccess })
+    publish([key])
+    const session = { ...(await signIn(mirror.url, {})) }
+    expect((await download(session)).who).toBe('id0')
+    aheadMs = 13 * HOUR
+    expect((await download(session)).who).toBe(who)
+    expect((await get(`${mirror.url}sign-out`, session)).cookie).toBe('terramirror-session=')
+    for (const token of ['tmr_deleted', issue({}).slice(0, 120)])
+      expect((await download({ authorization: `Bearer ${token}` })).who).toBe(who)
+    for (const token of ['of-the-origin', key.jwt({ aud: 'the origin' })])
+      expect((await download({ authorization: `Bearer ${token}` })).who).toBe('anonymous')
+  },
+)
