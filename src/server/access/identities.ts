@@ -43,7 +43,7 @@ export class Identities {
   async decide(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
     const claims = attempt(() => decodeJwt(token))
     const isForUs = this.#identities.some(({ config }) => resembles(claims?.aud, config.audience))
-    if (!claims || (typeof claims.iss !== 'string' && !(isForUs && this.#parts.isStrict))) return undefined
+    if (!claims || (claims.iss ? typeof claims.iss !== 'string' : !isForUs || !this.#parts.isStrict)) return undefined
     if (audience !== undefined) claims.aud = [audience, claims.aud ?? []].flat()
     const { candidates, misspelled, signer } = await this.#examine(token, claims)
     // Kubernetes clusters share an issuer name, so a token may belong to another source.

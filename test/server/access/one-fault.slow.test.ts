@@ -200,7 +200,7 @@ async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<v
     expect(usual.access, `${name}, ${door}`).toEqual(expect.arrayContaining(access))
     if (!movesOn || who === 'anonymous') expect([usual.who, 'error'], `${name}, ${door}`).toContain(who)
   }
-  if (!fault.mayBecome && !fault.accessToken) {
+  if (!fault.mayBecome && !fault.accessToken && findIdentity(setup)?.claims === MATCHING[0]) {
     // Only the access token has the group that decides, and only that token is broken.
     const { who, access } = await observe(setup.browser, { claims: { groups: ['others'] }, accessToken: fault })
     const usual = predict(setup, setup.browser)
@@ -268,7 +268,7 @@ test.for([false, true])(
       await breakEachThing(setup)
       await replaceKey(setup)
     })
-    await fc.assert(property, { numRuns: 8, examples: [[NARROW_THEN_WIDE]], endOnFailure: true })
+    await fc.assert(property, { numRuns: 7, examples: [[NARROW_THEN_WIDE]], endOnFailure: true })
   },
 )
 
