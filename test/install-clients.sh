@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the clients and S3 servers that the slow tests use, Node.js 20, an old git and actionlint, each in its own directory below build/clients.
+# Installs the clients and S3 servers that the slow tests use, Node.js 20 and actionlint, each in its own directory below build/clients.
 # Needs micromamba. A program that is already installed is kept.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -27,8 +27,6 @@ install shellcheck 0.11.0
 install kubernetes-helm 4.2.0 --no-deps
 # Also if the machine has Node.js 20, which may come with a newer npm than its own.
 install nodejs 20.20.2
-# The git of Ubuntu 22.04. One level down, so that only the tests that ask for it find it.
-directory=old/git install git 2.34.1
 install actionlint 1.7.12 --no-deps
 # S3 servers, for the tests of a fleet.
 install minio-server 2025.01.20.14.49.07 --no-deps

@@ -85,6 +85,7 @@ export function formatGitConfiguration(
   { url, secret }: GitSettings,
   { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
 ): string {
+  const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
   // Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https.
   const proxy =
     new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
@@ -96,14 +97,11 @@ export function formatGitConfiguration(
       .map(({ prefix }) => formatSetting(`url.${prefix}.pushInsteadOf`, prefix)),
     formatSetting(`http.${url}.proxy`, proxy),
     formatSetting(`http.${url}.extraHeader`, `${SECRET_HEADER}: ${secret}`),
-    ...formatLfsFilters(user, `export GIT_CONFIG_COUNT=${countSettings(env)}`),
+    // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
+    ...[...filters].map(([key, command]) =>
+      formatSetting(key, `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`),
+    ),
   ].join('')
-}
-
-/** The mirror has no LFS objects. After the shell command `removeRules`, Git LFS finds the host and the user's credentials as usual. */
-export function formatLfsFilters(user: GitConfiguration, removeRules: string): string[] {
-  const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
-  return [...filters].map(([key, command]) => formatSetting(key, `${removeRules}; ${command}`))
 }
 
 /** The lines of a configuration file for `SECTION.NAME` or `SECTION.SUBSECTION.NAME`. */

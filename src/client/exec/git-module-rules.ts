@@ -1,4 +1,4 @@
-import { writeFile } from 'node:fs/promises'
+import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
@@ -8,7 +8,6 @@ import {
   addGitParameters,
   allowsProtocol,
   formatGitConfiguration,
-  formatLfsFilters,
   formatSetting,
   type GitConfiguration,
   type GitSettings,
@@ -26,8 +25,6 @@ import type { Session } from './session.ts'
 const HELPER = new URL(`./git-remote-helper.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url)
 /** Git checks a helper's name against the allowed protocols. It allows this one even for submodules, and has no such helper. */
 const HELPER_NAME = 'ssh'
-/** The first version with `includeIf "hasconfig:…"`. */
-const HASCONFIG = { major: 2, minor: 36 }
 
 /**
  * Writes rules that hand connections to the remote helper, which decides as the shim does. Resolves to the variables that apply them.
@@ -39,25 +36,20 @@ export async function writeHelperRules(
   env: NodeJS.ProcessEnv,
 ): Promise<NodeJS.ProcessEnv> {
   if (routes.length === 0) return {}
-  const [version, user] = [queryGit(['version'], env), readUserConfiguration(env)]
-  if (findGitVersionProblem(version) || !allowsProtocol(HELPER_NAME, user, env)) return {}
-  const { gitConfigFile, gitRemoteFile } = session
-  const prefixes = routes.map(({ prefix }) => prefix)
-  // An older git can choose a helper for some URLs only by rewriting them.
-  const rules = findGitVersionProblem(version, HASCONFIG)
-    ? [
-        defineHelper(session, gitConfigFile),
-        ...prefixes.map((prefix) => formatSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix)),
-        ...formatLfsFilters(user, 'unset GIT_CONFIG_PARAMETERS'),
-      ]
-    : [
-        defineHelper(session),
-        ...prefixes
-          .flatMap(toGlobs)
-          .map((glob) => formatSetting(`includeIf.hasconfig:remote.*.url:${glob}.path`, gitRemoteFile)),
-      ]
-  await writeFile(gitConfigFile, rules.join(''))
-  await writeFile(gitRemoteFile, formatSetting('remote.origin.vcs', HELPER_NAME))
+  if (findGitVersionProblem(queryGit(['version'], env))) return {}
+  if (!allowsProtocol(HELPER_NAME, readUserConfiguration(env), env)) return {}
+  const { gitHelperFile, gitSettingsFile } = session
+  const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
+  const rules = [
+    formatSetting('remote.origin.vcs', HELPER_NAME),
+    // Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is.
+    formatSetting(
+      `alias.remote-${HELPER_NAME}`,
+      `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
+    ),
+  ]
+  await writeFile(gitHelperFile, rules.join(''), { flag: 'wx', mode: 0o644 })
+  await chmod(gitHelperFile, 0o644)
   // Not GIT_CONFIG_COUNT, which scripts overwrite with their own settings.
   return { GIT_CONFIG_PARAMETERS: addGitParameters(listModuleIncludes(session, env), env) }
 }
@@ -76,8 +68,8 @@ export async function writeStaticRules(
 }
 
 /** The entries that `writeHelperRules` adds to `GIT_CONFIG_PARAMETERS`. */
-export function listModuleIncludes({ gitConfigFile }: Session, env: NodeJS.ProcessEnv): string[] {
-  return listIncludeKeys(env).map((key) => `${key}=${gitConfigFile}`)
+export function listModuleIncludes({ gitHelperFile }: Session, env: NodeJS.ProcessEnv): string[] {
+  return listIncludeKeys(env).map((key) => `${key}=${gitHelperFile}`)
 }
 
 /** The conditions are not in a file, because another user's git would fail everywhere on a file that it cannot read. */
@@ -89,17 +81,4 @@ function listIncludeKeys({ TF_DATA_DIR: data }: NodeJS.ProcessEnv): string[] {
 /** A module does not get the settings of the repository around it, such as the token of a CI job's checkout. */
 function readUserConfiguration(env: NodeJS.ProcessEnv): GitConfiguration {
   return parseGitConfiguration(queryGit(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
-}
-
-/** Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is. */
-function defineHelper({ gitSettingsFile }: Session, rulesFile = ''): string {
-  const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
-  const call = `NODE_OPTIONS= ${program} $PPID "$1" "$2" ${shellQuote(rulesFile)} </dev/null`
-  return formatSetting(`alias.remote-${HELPER_NAME}`, `!connect() { eval "$(${call})"; }; connect`)
-}
-
-/** The patterns for the URLs that begin with `prefix`, also with credentials. */
-function toGlobs(prefix: string): string[] {
-  const literal = prefix.replaceAll(/[*?[\\]/g, '\\$&')
-  return [...new Set([literal, literal.replace('https://', '$&*@')])].flatMap((start) => [`${start}*`, `${start}*/**`])
 }

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
+import { attempt } from '../../base/errors.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
   addGitParameters,
@@ -8,30 +9,35 @@ import {
   parseGitConfiguration,
   queryGit,
   SECRET_HEADER,
-  withoutGitInclude,
 } from './git-configuration.ts'
 import { findServedTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
 
 /*
  * The program that a git without a shim runs when it connects to the remote of a module (see `git-module-rules.ts`):
- * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL [RULES_FILE]`. It prints a shell command that starts one of git's own
- * remote helpers, for the forwarder or for the host. RULES_FILE is given if its rules have displaced the user's `insteadOf` rules.
+ * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL`. It prints a shell script that acts as a remote helper (gitremote-helpers(7)),
+ * either for the forwarder or for the host. Git has already applied the user's `insteadOf` rules to URL.
  */
 
-/** Git has no remote helper for `git://`. */
-const TCP_CLIENT =
-  'process.stdin.pipe(net.connect(...process.argv.slice(1))).on("end", process.exit).pipe(process.stdout)'
+/** Tells git that it is connected. Standard input and output then belong to `$service`, such as `git-upload-pack`. */
+const ACCEPT_CONNECT = `read -r command; printf 'connect\\n\\n'; read -r command service; [ "$service" ] || exit 0; echo`
 
 const { env } = process
-const [, , settingsFile = '', aliasPid = '', remote = '', givenUrl = '', rulesFile] = process.argv
-const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
+const [, , settingsFile = '', aliasPid = '', remote = '', url = ''] = process.argv
 const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], env))
-const url = rulesFile
-  ? queryGit(['ls-remote', '--get-url', '--', givenUrl], withoutGitInclude(rulesFile, env)).trimEnd()
-  : givenUrl
+const values = new Map(user)
 
-const target = isDownload() && allowsProtocol('http', user, env) ? await findServedTarget(url, settings) : undefined
-process.stdout.write(target === undefined ? connectToHost() : connectToForwarder(target))
+process.stdout.write(((await connectToForwarder()) ?? connectToHost()).join('\n'))
+
+async function connectToForwarder(): Promise<string[] | undefined> {
+  // Another user cannot read the settings.
+  const settings = attempt(() => JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings)
+  if (settings === undefined || !isDownload() || !allowsProtocol('http', user, env)) return undefined
+  const target = await findServedTarget(url, settings)
+  if (target === undefined) return undefined
+  const section = `http.${settings.url}`
+  const added = [`${section}.proxy=`, `${section}.extraHeader=${SECRET_HEADER}: ${settings.secret}`]
+  return [`export GIT_CONFIG_PARAMETERS=${shellQuote(addGitParameters(added, env))}`, startHelper('http', target)]
+}
 
 /** A remote helper must choose its connection before git tells it whether to fetch or to push. */
 function isDownload(): boolean {
@@ -54,34 +60,49 @@ function readParentCommand(pid: string): string[] {
   }
 }
 
-function connectToForwarder(target: string): string {
-  const section = `http.${settings.url}`
-  const added = [`${section}.proxy=`, `${section}.extraHeader=${SECRET_HEADER}: ${settings.secret}`]
-  return `export GIT_CONFIG_PARAMETERS=${shellQuote(addGitParameters(added, env))}; ${startHelper('http', target)}`
-}
-
 /** Connects as git would by itself. */
-function connectToHost(): string {
-  const [, helper, address = url] =
-    /^(?!(?:ssh|git|file|git\+ssh|ssh\+git):\/\/)([\w+.-]+):(?:\/\/|:(.*))/.exec(url) ?? []
-  if (helper !== undefined) return startHelper(helper, address)
+function connectToHost(): string[] {
+  const [, scheme] = /^([\w+.-]+):\/\//.exec(url) ?? []
+  if (scheme === 'http' || scheme === 'https') return [startHelper(scheme, url)]
 
   const parsed = queryGit(['fetch-pack', '--diag-url', url], env)
   const field = (name: string): string => new RegExp(`^Diag: ${name}=(.*)`, 'm').exec(parsed)?.[1] ?? ''
-  // The syntax of git-remote-ext(1), where %S is the service.
-  const words = (...all: string[]): string => all.map((word) => word.replaceAll(/[% ]/g, '%$&')).join(' ')
-  const [protocol, path] = [field('protocol'), field('path')]
-  if (protocol === 'file') return startHelper('ext', `git %s ${words(path)}`)
-  if (protocol === 'git') {
-    const { host, hostname, port } = new URL(url)
-    const client = words(process.execPath, '-e', TCP_CLIENT, port || '9418', hostname)
-    return startHelper('ext', `${client} %G${words(path)} %V${host}`)
-  }
-  const [host, port] = [field('userandhost'), field('port')]
-  if (!/^[^-]/.test(host)) return `echo ${shellQuote(`terramirror: the URL of ${remote} is not valid`)} >&2; exit 1`
-  const ssh = env.GIT_SSH_COMMAND ?? new Map(user).get('core.sshcommand') ?? shellQuote(env.GIT_SSH ?? 'ssh')
-  const client = words('/bin/sh', '-c', `${ssh} "$@"`, 'ssh', ...(port === 'NONE' ? [] : ['-p', port]), host)
-  return startHelper('ext', `${client} %S${words(` ${shellQuote(path)}`)}`)
+  const [protocol, host, path] = [field('protocol'), field('userandhost'), field('path')]
+  const begin = [
+    'unset $(git rev-parse --local-env-vars)',
+    `export GIT_PROTOCOL=version=${shellQuote(values.get('protocol.version') ?? '2')}`,
+    ACCEPT_CONNECT,
+  ]
+  if (protocol === 'ssh' && !host.startsWith('-')) return [...begin, ...startSsh(host, field('port'), path)]
+
+  // Git rejects a malformed URL here, and a protocol that is forbidden, as most are for submodules.
+  const check = `git ls-remote -- ${shellQuote(url)} HEAD </dev/null >/dev/null || exit`
+  if (protocol === '' && scheme !== undefined) return [check, startHelper(scheme, url)]
+  if (protocol === 'file' && !attempt(() => statSync(path).isFile()))
+    return [check, ...begin, `exec git "\${service#git-}" ${shellQuote(path)}`]
+  // For git:// and bundles, git has no program that could take over the connection.
+  const copy = `${shellQuote(settingsFile)}-$$`
+  return [
+    `(unset GIT_DIR GIT_WORK_TREE; git clone --quiet --mirror -- ${shellQuote(url)} ${copy}) </dev/null || exit`,
+    ...begin,
+    `[ "$service" != git-receive-pack ] || { echo 'terramirror: push to the URL instead of the remote' >&2; exit 1; }`,
+    `exec git "\${service#git-}" ${copy}`,
+  ]
+}
+
+/** Follows `ssh.variant` in git-config(1). */
+function startSsh(host: string, port: string, path: string): string[] {
+  const command = env.GIT_SSH_COMMAND ?? values.get('core.sshcommand') ?? shellQuote(env.GIT_SSH ?? 'ssh')
+  const [, byName = 'auto'] = /^(?:'[^']*\/|\S*\/|['"])?(ssh|plink)(?:\.exe)?['"]?(?:\s|$)/.exec(command) ?? []
+  const variant = env.GIT_SSH_VARIANT ?? values.get('ssh.variant') ?? byName
+  const ssh = `/bin/sh -c ${shellQuote(`${command} "$@"`)} ssh`
+  const portOption = port === 'NONE' ? [] : [/plink|putty/.test(variant) ? '-P' : '-p', port]
+  const destination = [...portOption, host].map(shellQuote).join(' ')
+  const isOpenSsh = variant === 'auto' ? `${ssh} -G ${destination} </dev/null >/dev/null 2>&1` : variant === 'ssh'
+  return [
+    `if ${isOpenSsh}; then set -- -o SendEnv=GIT_PROTOCOL; else set --; fi`,
+    `exec ${ssh} "$@" ${destination} "$service "${shellQuote(shellQuote(path))}`,
+  ]
 }
 
 function startHelper(name: string, address: string): string {

@@ -17,6 +17,7 @@ export const LINK_MODES = ['link', 'copy'] as const
 
 const PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
+const HELPER_SUFFIX = '.gitconfig'
 const LOCK_LIMIT_MS = 10_000
 /** More than the resolution of any file system's timestamps. */
 const BACKDATE_MS = 10_000
@@ -93,14 +94,14 @@ export class Session {
     await utimes(this.cliConfigFile, earlier, earlier)
   }
 
-  /** The rules for a git that no shim starts. */
+  /** The rules for git if there are no shims. */
   get gitConfigFile(): string {
     return join(this.directory, 'gitconfig')
   }
 
-  /** `gitConfigFile` includes this for the repositories that the mirror may serve. */
-  get gitRemoteFile(): string {
-    return join(this.directory, 'gitconfig-remote')
+  /** The rules for a git that skips the shim. They are outside the private directory, because another user's git fails if it cannot read them. */
+  get gitHelperFile(): string {
+    return this.directory + HELPER_SUFFIX
   }
 
   /** Exists only if there are shims. */
@@ -127,7 +128,7 @@ export class Session {
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
     const isOurs = attempt(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
     return {
-      ...withoutGitInclude(this.gitConfigFile, env),
+      ...withoutGitInclude(this.gitHelperFile, env),
       ...(path && { PATH: path.join(delimiter) }),
       ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }
@@ -177,5 +178,6 @@ async function removeIfAbandoned(directory: string): Promise<void> {
 
 /** A failure must not replace the exit code of the command. */
 async function remove(directory: string): Promise<void> {
-  await rm(directory, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
+  for (const path of [directory + HELPER_SUFFIX, directory])
+    await rm(path, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
 }

@@ -136,7 +136,12 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),
     'for terramirror_word; do',
-    '  case $terramirror_word in clone | config | fetch | ls-remote | remote | submodule | lfs) terramirror_suspend_rules ;; esac',
+    '  case $terramirror_word in',
+    '    clone | config | fetch | ls-remote | remote) terramirror_suspend_rules ;;',
+    // In the user's own repository, these start programs that may need the rules.
+    '    pull | push | submodule)',
+    '      PATH=$terramirror_path "$terramirror_program" config remote.origin.vcs </dev/null >/dev/null 2>&1 && terramirror_suspend_rules ;;',
+    '  esac',
     'done',
     'terramirror_rules=',
     'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',

@@ -2,10 +2,10 @@
 const OLDEST = { major: 2, minor: 31 }
 
 /** Why the git that printed this for `git --version` cannot be used; undefined if it can. */
-export function findGitVersionProblem(output: string, oldest = OLDEST): string | undefined {
-  const needed = `${oldest.major}.${oldest.minor} or newer is required`
+export function findGitVersionProblem(output: string): string | undefined {
+  const needed = `${OLDEST.major}.${OLDEST.minor} or newer is required`
   const [, major, minor] = /^git version (\d+)\.(\d+)/m.exec(output) ?? []
   if (major === undefined) return `git does not report its version, and ${needed}`
-  const isSupported = (Number(major) - oldest.major || Number(minor) - oldest.minor) >= 0
+  const isSupported = (Number(major) - OLDEST.major || Number(minor) - OLDEST.minor) >= 0
   return isSupported ? undefined : `git ${major}.${minor} is installed, but ${needed}`
 }

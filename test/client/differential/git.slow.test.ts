@@ -1,22 +1,21 @@
 import { hash } from 'node:crypto'
-import { existsSync, globSync } from 'node:fs'
+import { globSync } from 'node:fs'
 import { chmod, readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { PROJECT } from '../../../packaging/bundle.ts'
 import { findClients, findPrograms } from '../../clients.ts'
 import type { GitRepository } from '../../fixtures/git-source-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
 import { moduleCalls } from '../../fixtures/module-client.ts'
-import { hasPrograms, requires } from '../../prerequisites.ts'
+import { hasPrograms, runsAsRoot } from '../../prerequisites.ts'
 import { commandOf, finish, type Laptop, type Run } from '../laptop.ts'
 import { World } from './world.ts'
 
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')
 const LOGIN = 'oauth2:git-token'
-const OLD_GIT = join(PROJECT, 'build/clients/old/git/bin')
 const BASE = `https://${HOST}/git/acme`
 const ARCHIVE = 'the real archive\n'
 
@@ -242,15 +241,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect(await laptop.exec(command, { cwd: await callModules('open'), env })).toMatchObject({ code: 0 })
   })
 
-  describe.each([
-    ['the installed git', ''],
-    ...(requires('git 2.34', existsSync(OLD_GIT)) ? [['git 2.34', `${OLD_GIT}:`]] : []),
-  ])('after a script has reset the PATH, %s', (_, oldGit) => {
+  describe('after a script has reset the PATH', () => {
     /** Compares the output of a script, in which `get` downloads the modules and prints their files. */
     function compareScript(cwd: string, script: string) {
-      const PATH = oldGit + laptop.env.PATH
+      const { PATH = '' } = laptop.env
       const get = `get() { ${name} get >&2; find .terraform -name '*.tf' -o -name '*.zip' | sort | xargs cat; }`
-      const options = { cwd, env: { PATH }, observe: ({ stdout }: Run) => stdout }
+      const options = { cwd, observe: ({ stdout }: Run) => stdout }
       return world.compare(laptop, ['sh', '-ec', `PATH=$0; ${get}; ${script}`, PATH], options)
     }
 
@@ -267,7 +263,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       })
     })
 
-    test.each(['a rule without a slash', ...(oldGit ? [] : ['a rule to ssh', 'a header'])])(
+    test.each(['a rule without a slash', 'a rule to ssh', 'a header'])(
       'clones a private submodule with %s',
       async (way) => {
         const settings = CREDENTIALS[way] ?? []
@@ -276,7 +272,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
-    test.each([oldGit ? 'GIT_SSH=~/ssh' : `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
+    test.each(['GIT_SSH=~/ssh', `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
       'uses %s for what the mirror lacks',
       async (variable) => {
         const source = (each: string) => ({ source: `git::ssh://git@${HOST}/git/acme/${each}.git` })
@@ -297,12 +293,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect((await compareScript(await callModules('open'), `${rule}; get`)).observed).toBe('# live')
     })
 
-    test.each([oldGit ? `${BASE}/live.git` : `git@${HOST}:git/acme/live.git`])(
+    test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
       'pushes and fetches other refs at the host: %s',
       async (url) => {
         const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terragrunt-cache/own; cd .terragrunt-cache/own
         git push -q origin HEAD:refs/pull/2/head; git fetch -q origin pull/2/head; git push -q origin :refs/pull/2/head
-        ${oldGit ? 'git config remote.origin.url' : 'git remote get-url origin'}`
+        git remote get-url origin`
         expect(await compareScript(await callModules(), script)).toMatchObject({ code: 0, observed: `${url}\n` })
       },
     )
@@ -313,18 +309,39 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     })
 
     test.runIf(hasPrograms('git-lfs'))('gets LFS files from the host', async () => {
-      const cwd = await callModules('large')
-      const env = { PATH: oldGit + laptop.env.PATH, GIT_CONFIG_GLOBAL: join(cwd, 'config') }
-      await finish(laptop.start(['git', 'lfs', 'install', '--skip-repo'], { cwd, env }))
-      await laptop.exec(['env', `PATH=${env.PATH}`, name, 'get'], { cwd, env })
-      expect(await readFile(join(cwd, '.terraform/modules/large/code.zip'), 'utf8')).toBe(ARCHIVE)
+      const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo; get'
+      expect((await compareScript(await callModules('large'), script)).observed).toContain(ARCHIVE)
+    })
+
+    test('starts ssh with the arguments that git would use, and fails when ssh does', async () => {
+      const cwd = await laptop.project({ ssh: `#!/bin/sh\n[ "$1" = -G ] && exit\nprintf '%s|' "$@" >>log\nexit 255\n` })
+      const script = `chmod +x ssh; cp ssh wrapper; cp ssh plink
+        for program in ssh wrapper plink; do for url in "me@elsewhere.test:it's 5%" ssh://elsewhere.test:2222/~me/a%20b ssh://-x/a; do
+          GIT_SSH=$PWD/$program git clone -- "$url" .terraform/a || echo $?
+        done; done; cat log`
+      expect((await compareScript(cwd, script)).observed).toContain("-p|2222|elsewhere.test|git-upload-pack '~me/a b'")
+    })
+
+    test('reads local repositories and bundles, but not for a submodule', async () => {
+      const script = `git -C ${live.path} bundle create -q "$PWD/bundle" --all
+        for url in ${live.path} file://${live.path} bundle; do
+          GIT_PROTOCOL_FROM_USER=0 git clone $url .terraform/a || echo forbidden
+          rm -rf .terraform; git clone $url .terraform/a; cat .terraform/a/main.tf; rm -rf .terraform
+        done`
+      const run = await compareScript(await callModules(), script)
+      expect(run).toMatchObject({ code: 0, observed: expect.stringContaining('forbidden\n# live') })
+    })
+
+    test.runIf(runsAsRoot())('lets the git of another user work in a module', async () => {
+      const script = `cd "$(mktemp -d)"; HOME=$PWD; git init -q .terraform/a; git -C .terraform/a status`
+      const command = ['setpriv', '--reuid=65534', 'sh', '-ec', script]
+      expect(await laptop.exec(command, { env: { TMPDIR: tmpdir() } })).toMatchObject({ code: 0 })
     })
 
     test('does not fetch what the policy denies', async () => {
-      const PATH = oldGit + laptop.env.PATH
+      const { PATH = '' } = laptop.env
       const run = await laptop.exec(['env', `PATH=${PATH}`, name, 'get'], {
         cwd: await callModules('banned'),
-        env: { PATH },
       })
       expect(run).toMatchObject({ code: 1, summary: expect.stringContaining('Rejected') })
     })
