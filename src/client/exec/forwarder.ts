@@ -12,7 +12,7 @@ import type { OpenMirror } from '../open-mirror.ts'
 import type { MirrorResponse } from '../resumed-response.ts'
 import { SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
-import { findLocatedModule, findRepository } from './request-paths.ts'
+import { findLocatedModule, findRepository, GIT_REFS } from './request-paths.ts'
 import type { Traffic } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
@@ -90,9 +90,10 @@ async function forward(
   const isOfClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
   if (isOfClient) traffic.expect(path)
   const bypass = (reason?: string): void => {
-    traffic.bypass(`${repository?.host}/${repository?.path}`, reason)
+    traffic.bypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
     outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
   }
+  if (!repository && GIT_REFS.test(path)) return bypass('a mirror cannot serve that name')
   if (repository && !matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return bypass()
   if (repository && path.endsWith('=git-receive-pack')) return bypass('a push')
   const left = new AbortController()

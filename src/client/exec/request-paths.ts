@@ -11,7 +11,8 @@ const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^
 const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download$/
 const PROVIDER_DOWNLOAD = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download\/(\w+)\/(\w+)$/
 const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
-const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
+/** Git's first request. The groups are the host and the repository. */
+export const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?.*)?$/
 
 /** The version of a module or provider whose location a path requests; undefined for every other path. */
 export function findRequestedVersion(path: string): { address: string; version: string; platform: string } | undefined {

@@ -137,6 +137,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect((await compareModules(await callModules('deep'), script)).observed).toContain('# private')
   })
 
+  test('clones a repository whose name no mirror accepts from its host', async () => {
+    world.stage.origin.serveGit('acme/.github', { path: live.path })
+    const run = await laptop.exec(['git', 'clone', `${BASE}/.github.git`], { cwd: await callModules() })
+    expect(run).toMatchObject({ code: 0, summary: expect.stringContaining('acme/.github.git (a mirror cannot serve') })
+  })
+
   test('sees a tag that was just pushed', async () => {
     const list = () => laptop.exec(['git', 'ls-remote', `${BASE}/live.git`])
     await list()
