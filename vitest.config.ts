@@ -92,8 +92,8 @@ export default defineConfig({
     silent: 'passed-only',
     slowTestThreshold: 10_000,
     sequence: { sequencer: LongFirst },
-    // One more than two cores: end-to-end tests often wait.
-    maxWorkers: 3,
+    // More than two cores, because end-to-end tests often wait.
+    maxWorkers: tier === 'slow' ? 4 : 3,
     globalSetup: ['test/environment.ts', 'test/built-programs.ts'],
     projects: [{ test: { ...ofEachTest, name: 'all', include } }, ...otherClients.map(clientProject)],
   },
