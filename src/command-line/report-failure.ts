@@ -11,5 +11,6 @@ export function reportFailure(error: unknown): void {
     ? printable(error.message).split('\n')
     : [error instanceof Error ? nameSources(error.stack ?? error.message) : String(error)]
   const name = styleText('red', 'terramirror:', { stream: process.stderr })
-  process.stderr.write(lines.map((line) => `${name} ${line}\n`).join(''))
+  // A line of indented options is there to be pasted.
+  process.stderr.write(lines.map((line) => (line.startsWith('  --') ? `${line}\n` : `${name} ${line}\n`)).join(''))
 }

@@ -43,6 +43,17 @@ test('every source that disagrees gets a warning', async () => {
   expect(await choose(files)).toEqual(['1.9.8', ...warnings.map((each) => expect.stringMatching(each))])
 })
 
+test.each([
+  ['1.9.7', [expect.stringMatching(/mise\.lock pins terraform 1\.9\.7, but .*mise\.toml comes first/)]],
+  ['1.9.8', []],
+])('mise.lock with %s never decides, and gets a warning if it disagrees', async (version, warnings) => {
+  const lock = `[[tools.terraform]]\nversion = "${version}"\n[[tools.opentofu]]\nversion = "1.9.0"\n`
+  expect(await choose({ 'mise.toml': 'tools.terraform = "1.9"', 'mise.lock': lock }, [])).toEqual([
+    '1.9.8',
+    ...warnings,
+  ])
+})
+
 test.each<[string, Files]>([
   ['1.9.7', { '../.tool-versions': 'terraform 1.9', '.tfswitchrc': 'v1.9.7', 'a.tf': requires('~> 1.9') }],
   ['1.11.0-rc1', { 'a.tf': requires('>= 1.11') }],
@@ -88,6 +99,11 @@ describe('--version-file', () => {
   ])('reads %s and nothing else', async (name, text) => {
     vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9.0')
     expect(await choose({ ...others, [name]: text }, ['terraform'], name)).toEqual(['1.9.8'])
+  })
+
+  test('gets a warning if the argument disagrees', async () => {
+    const warning = expect.stringContaining('but the argument comes first')
+    expect(await choose(others, ['terraform@1.9.7'], '.terraform-version')).toEqual(['1.9.7', warning])
   })
 
   test('never falls back to another source, or guesses the program', async () => {

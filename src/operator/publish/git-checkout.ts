@@ -115,6 +115,11 @@ export async function findTags(cwd: string, { name, version }: { name: string; v
   return groups.own ?? groups.plain ?? groups.prefixed ?? []
 }
 
+/** Throws as `readCheckout`. */
+export async function hasTags(cwd: string): Promise<boolean> {
+  return (await run({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
+}
+
 async function findFiltered(place: Place, paths: readonly string[]): Promise<string[]> {
   // Three fields for each path: the path, the attribute, and its value.
   const fields = await git(place, ['check-attr', '--stdin', 'filter'], paths.join('\0'))

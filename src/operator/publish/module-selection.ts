@@ -6,7 +6,7 @@ import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, findChanges, findTags, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
+import { type Checkout, findChanges, findTags, hasTags, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
 import type { ModuleEntry, ModuleSource } from './module-source.ts'
 import { reading } from './release.ts'
@@ -136,7 +136,11 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
         differing.filter((path) => !movedOn.includes(path)),
       ),
     ],
-    warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
+    warnings: [
+      ...git.warnings,
+      ...(tag?.warnings ?? []),
+      ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets),
+    ],
   }
 }
 
@@ -154,7 +158,10 @@ async function compareWithTag(directory: string, options: ModuleOptions) {
   const tags = await findTags(top, options)
     .then((names) => Array.fromAsync(names, compare))
     .catch(() => [])
-  return tags.sort((a, b) => a.changed.length - b.changed.length)[0]
+  const [closest] = tags.sort((a, b) => a.changed.length - b.changed.length)
+  const isUntagged = closest === undefined && (await hasTags(top).catch(() => false))
+  const warning = `The files were not compared with a git tag, because none of this module's tags ends with ${options.version}. If the version is already tagged, check its number, or run git fetch --tags.`
+  return { ...closest, warnings: isUntagged ? [warning] : [] }
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */

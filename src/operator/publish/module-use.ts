@@ -31,7 +31,8 @@ const COMMON_WORD = /^(?:tests?|examples?|modules|terraform|tofu|package-lock\.j
 /** Local settings, and what tests and builds leave behind. A name alone does not count for them. */
 const LOCAL =
   /(?:^|\/)(?:(?:\.?venv|node_modules|coverage|reports?|tmp|logs?)\/|kubeconfig[^/]*$|(?:tfplan|plan\.out)$)|\.(?:log|tfplan)$/
-const CREATES = /\b(?:mkdir|rm -\w*r)[^;&|\n]*/g
+/** What a script creates, and the targets of a Makefile. */
+const CREATES = /\b(?:mkdir|rm -\w*r)[^;&|\n]*|(?<!unzip.{0,20}) -o +\S+|^[\w./-]+(?=:.*\n\t)/gm
 const OWN_DIRECTORY =
   /dirname.*\$\{?0|(?:realpath|readlink).*\$\{?0|\$\{0%|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
 const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
@@ -53,8 +54,10 @@ export async function findUses(
     .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
     .filter(isSpecific)
   const creators = created.map(matcher)
-  // These pass their directory on, or append a variable to it.
-  const open = new Set(texts.filter(({ text }) => OPEN_PATH.test(text)).map(({ file }) => parentOf(file)))
+  // These pass their directory on, or append a variable without a default to it.
+  const open = new Set(
+    texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => parentOf(file)),
+  )
   const uses = new Map<string, Use & Mention>()
   const reach = (pattern: string, mention: Mention): void => {
     const found = created.includes(pattern) ? [] : find(pattern)
@@ -68,7 +71,7 @@ export async function findUses(
   const reachNames = (directory: string, names: readonly string[], mention: Mention): void => {
     for (const name of names) reach(joinPath(directory, name), { ...mention, isName: true })
   }
-  // Tools such as make, Helm and Ansible read files that nothing names.
+  // Tools such as Helm and Ansible read files that nothing names.
   const reachDamaged = (pattern: string, mention: Mention): void => {
     for (const path of damaged) {
       const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || matcher(pattern)(path)
@@ -113,12 +116,14 @@ function isSpecific(pattern: string): boolean {
  */
 function namesIn(source: string, knowsDirectory: boolean): string[] {
   const code = source
-    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*/g, '')
+    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*|^COPY .*--from=.*/g, '')
     .replaceAll(/\$\{\w+:?[-=]([^{}]+)\}/g, '$1')
     .replaceAll(/\$\{[^{}]*\}|\$\w+|\$\([^()/]*\)/g, '*')
     .replaceAll('\\', '/')
     .replace(/^\s*(?:from|import) (\w+)/, './$1 ./$1.py')
     .replaceAll(/\brequire\(["'](\.[^"']+)/g, '$1.js $1')
+    .replaceAll(/(?:^|[;&])\s*make(?: +\w[\w-]*)*(?!\S)/gm, ' Makefile')
+    .replaceAll(/\b(?:docker|podman)(?: buildx)? build\b/g, 'Dockerfile')
   const quoted = code.split(/["']/).filter((part) => /^[\w*./ -]+$/.test(part))
   return [...quoted, ...(code.match(/[\p{L}\p{N}_*./@+:-]+/gu) ?? [])]
     .flatMap((word) => word.split(':').filter((part) => part === word || part.includes('/')))

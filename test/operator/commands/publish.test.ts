@@ -5,7 +5,9 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { CommandError } from '../../../src/command-line/command-error.ts'
+import { reportFailure } from '../../../src/command-line/report-failure.ts'
 import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
 import type { ModuleOptions } from '../../../src/operator/publish/module-selection.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
@@ -259,7 +261,9 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   test('needs a decision about each file with --strict, which can be pasted', async () => {
     const directory = join(await checkout(tracked, { ...local, "net/it's [a].txt": '' }), 'net')
     const { code, stderr } = await previewModule(directory, '--strict')
-    const [exclude, include] = stderr.match(/^ +--(?:ex|in)clude.*/gm) ?? []
+    using written = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
+    reportFailure(new CommandError(stderr))
+    const [exclude, include] = String(written.mock.lastCall).match(/^ +--(?:ex|in)clude.*/gm) ?? []
     expect([code, include]).toEqual([2, expect.not.stringContaining('.env')])
     const pasted = execFileSync('sh', ['-c', `printf '%s\\n' ${exclude}`], { encoding: 'utf8' })
       .trim()
@@ -282,7 +286,21 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const { errors, warnings } = await check(directory)
     expect([errors, warnings.some((text) => /git tag.*: a, b\./.test(text))]).toEqual([[], isOwn])
     const strict = await check(directory, { strict: true, include: ['a'] })
+    expect(strict.warnings.some((text) => text.includes('not compared with a git tag'))).toBe(!isOwn)
     expect(strict.errors).toEqual(isOwn ? [expect.stringMatching(/git tag.*: b\./)] : [])
+  })
+
+  test("in a subdirectory is not rejected over the repository's tag, and prefers its own", async () => {
+    const top = await checkout({ 'net/main.tf': TF })
+    git(top, 'tag', 'v1.0.0')
+    git(await write(top, { 'net/main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
+    expect(await check(join(top, 'net'))).toMatchObject({ errors: [], warnings: [expect.stringContaining('v1.0.0')] })
+    git(top, 'tag', 'net/v1.0.0')
+    expect((await check(join(top, 'net'))).warnings).toEqual([])
+  })
+
+  test('gets no warning about tags if the repository has none', async () => {
+    expect((await check(await checkout({ 'main.tf': TF }))).warnings).toEqual([])
   })
 
   test('includes its submodules, and warns about what differs from the commit', async () => {
@@ -313,7 +331,12 @@ describe('a module', () => {
     [byVariable('{ a = "dist" }'), '', 'dist/a.js', true],
     [byVariable('".env"'), '', '.env', false],
     [`${byVariable('"a.zip"')}data "archive_file" "a" { output_path = var.a }`, '', 'a.zip', false],
-    ['locals { a = { working_dir = path.module, command = "sh scripts/run" } }', 'zip -r a dist', 'dist/a', true],
+    [
+      'data "external" "a" {\nworking_dir = path.module\nprogram = ["sh", "scripts/run"]\n}',
+      'zip -r a dist',
+      'dist/a',
+      true,
+    ],
     ['variable "a" { description = "a.zip" } # a.zip', '', 'a.zip', false],
     [`${script}locals { b = ["logs", "\${var.a}/logs/*"] }`, 'ls /logs logs', 'logs/a', false],
     [script, '"$(dirname "$0")/../bin/tool-$ARCH"', 'bin/tool-arm64', true],
