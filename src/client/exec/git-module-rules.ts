@@ -2,7 +2,7 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
+import { MODULE_DIRECTORIES, MODULE_WORK_TREES } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
 import {
   addGitParameters,
@@ -64,18 +64,27 @@ export async function writeStaticRules(
   const user = readUserConfiguration(env)
   if (!allowsProtocol('http', user, env)) return {}
   await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), { mode: 0o600 })
-  return includeGitConfiguration(gitConfigFile, env, listIncludeKeys(env))
+  const directories = [...MODULE_DIRECTORIES, ...inDataDirectory('modules', env)]
+  return includeGitConfiguration(
+    gitConfigFile,
+    env,
+    directories.map((each) => includeKey(`${each}/`)),
+  )
 }
 
-/** The entries that `writeHelperRules` adds to `GIT_CONFIG_PARAMETERS`. */
+/** The entries that `writeHelperRules` adds to `GIT_CONFIG_PARAMETERS`: for each module, and for its submodules. */
 export function listModuleIncludes({ gitHelperFile }: Session, env: NodeJS.ProcessEnv): string[] {
-  return listIncludeKeys(env).map((key) => `${key}=${gitHelperFile}`)
+  return [...MODULE_WORK_TREES, ...inDataDirectory('modules/*', env)]
+    .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
+    .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
 }
 
-/** The conditions are not in a file, because another user's git would fail everywhere on a file that it cannot read. */
-function listIncludeKeys({ TF_DATA_DIR: data }: NodeJS.ProcessEnv): string[] {
-  const own = data ? [`${basename(data).replaceAll(/[=\n[\\]/g, '?')}/modules`] : []
-  return [...MODULE_DIRECTORIES, ...own].map((directory) => `includeIf.gitdir:**/${directory}/.path`)
+function includeKey(gitDirectory: string): string {
+  return `includeIf.gitdir:**/${gitDirectory}.path`
+}
+
+function inDataDirectory(pattern: string, { TF_DATA_DIR: data }: NodeJS.ProcessEnv): string[] {
+  return data ? [`${basename(data).replaceAll(/[=\n[\\]/g, '?')}/${pattern}`] : []
 }
 
 /** A module does not get the settings of the repository around it, such as the token of a CI job's checkout. */

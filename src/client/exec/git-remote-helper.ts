@@ -62,6 +62,8 @@ function readParentCommand(pid: string): string[] {
 
 /** Connects as git would by itself. */
 function connectToHost(): string[] {
+  // Git passes the name of a remote that has no URL. Connecting to that would start this program again.
+  if (url === remote) return [`echo 'fatal: this repository has no remote "origin"' >&2; exit 128`]
   const [, scheme] = /^([\w+.-]+):\/\//.exec(url) ?? []
   if (scheme === 'http' || scheme === 'https') return [startHelper(scheme, url)]
 

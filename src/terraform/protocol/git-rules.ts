@@ -15,6 +15,15 @@ export const MODULE_DIRECTORIES = [
   `${HASH}/${HASH}`,
   'getter*/temp',
 ]
+/** The work trees of the modules in those directories. Hooks and provisioners create repositories of their own further down. */
+export const MODULE_WORK_TREES = [
+  '.terraform*/**/modules/*',
+  '.terraform*/**/init-from-module/*',
+  '.terragrunt-stack/*',
+  '.terragrunt-stack/*/*',
+  `${HASH}/${HASH}`,
+  'getter*/temp',
+]
 
 /** Another beginning of the URLs of a git host. `path` is what it stands for below `https://HOST/`. */
 export interface GitAlias {

@@ -228,14 +228,17 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect((await laptop.exec([name, 'get'], { cwd: await callModules('banned') })).code).toBe(1)
   })
 
-  test.runIf(hasPrograms('terragrunt'))("updates a Terragrunt unit's source through the mirror", async () => {
-    const cwd = await laptop.project({
-      'terragrunt.hcl': `terraform {\n  source = "git::${BASE}/outer.git?ref=\${get_env("REF")}"\n}\n`,
-    })
-    const script = `REF=v1.0.0 "$0" init && REF=main "$0" init && cat .terragrunt-cache/*/*/inner/inner/main.tf`
-    const env = { https_proxy: 'http://127.0.0.1:1' }
-    expect((await laptop.exec(['sh', '-c', script, terragrunt], { cwd, env })).stdout).toMatch(/# open$/)
-  })
+  test.runIf(hasPrograms('terragrunt')).each(['PATH', 'OWN_PATH'])(
+    "updates a Terragrunt unit's source through the mirror, with the programs in %s",
+    async (path) => {
+      const cwd = await laptop.project({
+        'terragrunt.hcl': `terraform {\n  source = "git::${BASE}/outer.git?ref=\${get_env("REF")}"\n}\n`,
+      })
+      const script = `PATH=$${path}; REF=v1.0.0 "$0" init && REF=main "$0" init && cat .terragrunt-cache/*/*/inner/inner/main.tf`
+      const env = { https_proxy: 'http://127.0.0.1:1', OWN_PATH: laptop.env.PATH }
+      expect((await laptop.exec(['sh', '-c', script, terragrunt], { cwd, env })).stdout).toMatch(/# open$/)
+    },
+  )
 
   test('serves modules to a program that git starts, and that resets the PATH', async () => {
     const env = {
@@ -302,7 +305,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
       'pushes and fetches other refs at the host: %s',
       async (url) => {
-        const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terragrunt-cache/own; cd .terragrunt-cache/own
+        const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terraform/modules/own; cd .terraform/modules/own
         git push -q origin HEAD:refs/pull/2/head; git fetch -q origin pull/2/head; git push -q origin :refs/pull/2/head
         git remote get-url origin`
         expect(await compareScript(await callModules(), script)).toMatchObject({ code: 0, observed: `${url}\n` })
@@ -323,7 +326,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       const cwd = await laptop.project({ ssh: `#!/bin/sh\n[ "$1" = -G ] && exit\nprintf '%s|' "$@" >>log\nexit 255\n` })
       const script = `chmod +x ssh; cp ssh wrapper; cp ssh plink
         for program in ssh wrapper plink; do for url in "me@elsewhere.test:it's 5%" ssh://elsewhere.test:2222/~me/a%20b ssh://-x/a; do
-          GIT_SSH=$PWD/$program git clone -- "$url" .terraform/a || echo $?
+          GIT_SSH=$PWD/$program git clone -- "$url" .terraform/modules/a || echo $?
         done; done; cat log`
       expect((await compareScript(cwd, script)).observed).toContain("-p|2222|elsewhere.test|git-upload-pack '~me/a b'")
     })
@@ -331,15 +334,24 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     test('reads local repositories and bundles, but not for a submodule', async () => {
       const script = `git -C ${live.path} bundle create -q "$PWD/bundle" --all
         for url in ${live.path} file://${live.path} bundle; do
-          GIT_PROTOCOL_FROM_USER=0 git clone $url .terraform/a || echo forbidden
-          rm -rf .terraform; git clone $url .terraform/a; cat .terraform/a/main.tf; rm -rf .terraform
+          GIT_PROTOCOL_FROM_USER=0 git clone $url .terraform/modules/a || echo forbidden
+          rm -rf .terraform; git clone $url .terraform/modules/a; cat .terraform/modules/a/main.tf; rm -rf .terraform
         done`
       const run = await compareScript(await callModules(), script)
       expect(run).toMatchObject({ code: 0, observed: expect.stringContaining('forbidden\n# live') })
     })
 
+    test("leaves a hook's own repository alone, and does not call itself for a remote without a URL", async () => {
+      const script = `for each in .terraform/modules/a/own .terragrunt-cache/a/b/own; do git init -q $each; git -C $each remote; done
+        git init -q .terraform/modules/b; timeout 20 git -C .terraform/modules/b remote-ssh origin origin || echo $?`
+      const run = await laptop.exec(['env', `PATH=${laptop.env.PATH}`, 'sh', '-c', script], {
+        cwd: await callModules(),
+      })
+      expect(run).toMatchObject({ stdout: '128\n', stderr: expect.stringContaining('has no remote') })
+    })
+
     test.runIf(runsAsRoot())('lets the git of another user work in a module', async () => {
-      const script = `cd "$(mktemp -d)"; HOME=$PWD; git init -q .terraform/a; git -C .terraform/a status`
+      const script = `cd "$(mktemp -d)"; HOME=$PWD; git init -q .terraform/modules/a; git -C .terraform/modules/a status`
       const command = ['setpriv', '--reuid=65534', 'sh', '-ec', script]
       expect(await laptop.exec(command, { env: { TMPDIR: tmpdir() } })).toMatchObject({ code: 0 })
     })
