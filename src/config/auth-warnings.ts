@@ -32,14 +32,21 @@ export function reviewAuth({ auth, policies, mode, strictAccess }: Config, repor
       .filter((other) => mayShareTokens(other, identity))
       .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
     reviewMissingClaims(identity, stricter, reportClaims)
-    const frozen = stricter.find((other) => (other.keys || mode === 'sealed') && sourceOf(other) !== sourceOf(identity))
-    if (frozen === undefined) continue
-    const keys = frozen.keys ? 'the "keys" file' : "this sealed mirror's stored key set"
-    report(
-      ['auth', 'identities', index],
-      `if ${keys} of ${frozen.name} is out of date, its tokens match ${identity.name}, which can allow more; if they have one signer, use \`keys: ${JSON.stringify(frozen.keys ?? identity.keys ?? 'FILE')}\` for both, or else give each its own audience`,
-    )
+    const outdated = stricter.map((other) => findOutdatedKeys(other, identity, mode === 'sealed')).find(Boolean)
+    if (outdated) report(['auth', 'identities', index], outdated)
   }
+}
+
+/** Why tokens of `stricter` may move on to `later` after a key rotation. Keys that are out of date look like another cluster's. */
+function findOutdatedKeys(stricter: IdentityConfig, later: IdentityConfig, isSealed: boolean): string | undefined {
+  if (sourceOf(stricter) === sourceOf(later)) return undefined
+  const warning = (keys: string, setting: string, value: string) =>
+    `if ${keys} of ${stricter.name} is out of date, its tokens match ${later.name}, which can allow more; if they have one signer, use \`${setting}: ${JSON.stringify(value)}\` for both, or else give each its own audience`
+  if (stricter.keys) return warning('the "keys" file', 'keys', stricter.keys)
+  if (isSealed) return warning("this sealed mirror's stored key set", 'keys', later.keys ?? 'FILE')
+  // Two URLs usually mean two clusters. Beside discovery, a URL is more likely a copy.
+  if (!stricter.keysUrl || later.keysUrl || later.keys) return undefined
+  return warning('the key set at the "keysUrl"', 'keysUrl', stricter.keysUrl)
 }
 
 /** With `strictAccess`, a token of a configured issuer is never anonymous. */

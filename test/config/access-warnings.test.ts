@@ -153,6 +153,12 @@ test.each([{ keys: '/keys.json' }, { keysUrl: 'https://sso.example/keys' }])(
   },
 )
 
+test("a block that an outdated copy of the issuer's keys would lift is reported", async () => {
+  const block = { claims: { sub: 'a' }, policy: 'none', keysUrl: 'https://copy.example/keys' }
+  const before = (later: object) => ({ auth: { identities: identities(block, later) }, policies: { none: {} } })
+  await loadStrictly(before(parse(await suggestionFor(before({})))))
+})
+
 describe('a missing claim that leads to the anonymous policy', () => {
   const team = { claims: { groups: 'a' }, policy: 'TEAM' }
   const open = (...entries: object[]) => ({

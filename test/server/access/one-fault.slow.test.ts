@@ -37,8 +37,8 @@ const USUAL = { source: 'url', policy: 'red', leeway: '60s', isAdmin: false, omi
 /** Few generated setups have so much to gain, from two sources of one signer. */
 const NARROW_THEN_WIDE: Omit<Setup, 'strictAccess'> = {
   identities: [
-    { ...USUAL, claims: MATCHING[0] ?? {} },
-    { ...USUAL, claims: MATCHING[3] ?? {}, source: 'discovery', policy: 'both', isAdmin: true },
+    { ...USUAL, claims: MATCHING[0] ?? {}, source: 'discovery' },
+    { ...USUAL, claims: MATCHING[3] ?? {}, policy: 'both', isAdmin: true },
   ],
   anonymous: 'both',
   browser: 'catalog',
