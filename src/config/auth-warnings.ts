@@ -16,7 +16,7 @@ const ENTRA_ID = /^https:\/\/(?:login\.microsoftonline|sts\.windows)\./
 type PolicyOf = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
 
 /** Reports tokens and identities that are valid, but probably give other access than was meant. */
-export function reviewAuth({ auth, policies, mode, strictAccess }: Config, report: Report): void {
+export function reviewAuth({ auth, policies, strictAccess }: Config, report: Report): void {
   if (auth === undefined) return
   const policyOf: PolicyOf = ({ policy }) => (policy === undefined ? undefined : policies[policy])
   reviewMissingPolicies(auth, policyOf, report)
@@ -32,21 +32,16 @@ export function reviewAuth({ auth, policies, mode, strictAccess }: Config, repor
       .filter((other) => mayShareTokens(other, identity))
       .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
     reviewMissingClaims(identity, stricter, reportClaims)
-    const outdated = stricter.map((other) => findOutdatedKeys(other, identity, mode === 'sealed')).find(Boolean)
-    if (outdated) report(['auth', 'identities', index], outdated)
+    const other = stricter.find((each) => sourceOf(each) !== sourceOf(identity))
+    if (other) report(['auth', 'identities', index], explainMixedSources(other, identity))
   }
 }
 
-/** Why tokens of `stricter` may move on to `later` after a key rotation. Keys that are out of date look like another cluster's. */
-function findOutdatedKeys(stricter: IdentityConfig, later: IdentityConfig, isSealed: boolean): string | undefined {
-  if (sourceOf(stricter) === sourceOf(later)) return undefined
-  const warning = (keys: string, setting: string, value: string) =>
-    `if ${keys} of ${stricter.name} is out of date, its tokens match ${later.name}, which can allow more; if they have one signer, use \`${setting}: ${JSON.stringify(value)}\` for both, or else give each its own audience`
-  if (stricter.keys) return warning('the "keys" file', 'keys', stricter.keys)
-  if (isSealed) return warning("this sealed mirror's stored key set", 'keys', later.keys ?? 'FILE')
-  // Two URLs usually mean two clusters. Beside discovery, a URL is more likely a copy.
-  if (!stricter.keysUrl || later.keysUrl || later.keys) return undefined
-  return warning('the key set at the "keysUrl"', 'keysUrl', stricter.keysUrl)
+/** After a key rotation, a source that is out of date looks like another cluster. Any source can be a copy, or sit behind a cache. */
+function explainMixedSources(stricter: IdentityConfig, later: IdentityConfig): string {
+  const setting = (['keys', 'keysUrl'] as const).find((name) => stricter[name] !== later[name]) ?? 'address'
+  const line = `${setting}: ${JSON.stringify(later[setting] ?? stricter[setting])}`
+  return `if the keys of ${stricter.name} are out of date, its tokens match ${later.name}, which can allow more; if they have one signer, use \`${line}\` as the key source of both, or else give each its own audience`
 }
 
 /** With `strictAccess`, a token of a configured issuer is never anonymous. */

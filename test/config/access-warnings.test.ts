@@ -131,32 +131,22 @@ describe('a missing claim', () => {
   )
 })
 
-test('a block that an outdated key file would lift is reported', async () => {
-  const block = { claims: { sub: 'a' }, keys: '/keys.json', policy: 'none' }
-  const before = (later: object) => ({ auth: { identities: identities(block, later) }, policies: { none: {} } })
-  await loadStrictly(before(parse(await suggestionFor(before({})))))
-})
+const SOURCES = ['a', 'b'].flatMap((name): object[] => [
+  { keys: `/${name}.json` },
+  { keysUrl: `https://${name}.example/keys` },
+  { address: `${name}.example:443` },
+])
 
-test.each([{ keys: '/keys.json' }, { keysUrl: 'https://sso.example/keys' }])(
-  'a block that the stored keys of a sealed mirror would lift is reported: %j',
-  async (source) => {
-    const block = { claims: { sub: 'a' }, policy: 'none' }
-    const sealed = (first: object) => ({
-      mode: 'sealed',
-      auth: { identities: identities(first, source) },
-      policies: { none: {} },
-    })
-    expect(await suggestionFor(sealed(block))).toMatch(/^keys: /)
-    await loadStrictly(sealed({ ...block, ...source }))
-    await loadStrictly(sealed({ claims: block.claims }))
-    await loadStrictly({ ...sealed(block), mode: 'online' })
-  },
-)
-
-test("a block that an outdated copy of the issuer's keys would lift is reported", async () => {
-  const block = { claims: { sub: 'a' }, policy: 'none', keysUrl: 'https://copy.example/keys' }
-  const before = (later: object) => ({ auth: { identities: identities(block, later) }, policies: { none: {} } })
-  await loadStrictly(before(parse(await suggestionFor(before({})))))
+test.each([{}, ...SOURCES])('a block is reported if a wider identity has another key source than %j', async (own) => {
+  const before = (first: object, later: object) => ({
+    auth: { identities: identities({ claims: { sub: 'a' }, policy: 'none', ...first }, later) },
+    policies: { none: {} },
+  })
+  for (const other of [{}, ...SOURCES].filter((each) => JSON.stringify(each) !== JSON.stringify(own))) {
+    const suggested = parse(await suggestionFor(before(own, other)))
+    expect([own, other]).toContainEqual(suggested)
+    await loadStrictly(before(suggested, suggested))
+  }
 })
 
 describe('a missing claim that leads to the anonymous policy', () => {

@@ -12,7 +12,8 @@ import type { Identities } from './identities.ts'
 import type { SignedLinks } from './signed-links.ts'
 
 const MAX_REMEMBERED_JWTS = 10_000
-const TRUNCATED_JWT = /^eyJ[\w-]*\.[\w-]*$/
+/** A static token, even in stray quotes, or a JWT that was cut off. */
+const OWN_TOKEN = new RegExp(`\\b${TOKEN_PREFIX}|^eyJ[\\w-]*\\.[\\w-]*$`)
 const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
 
 export interface AuthGateParts {
@@ -95,10 +96,10 @@ export class AuthGate implements Gate {
     const digest = hash('sha256', token)
     const account = this.#tokens.get(digest)
     if (account !== undefined) return this.#admit(account)
-    const { identities, now } = this.#parts
+    const { auth, identities, now } = this.#parts
     const verified = this.#jwts.get(digest)
-    const isAsRequired = requiredIdentity === undefined || requiredIdentity === verified?.caller.fields.caller
-    if (verified !== undefined && now() < verified.validUntil && isAsRequired) return verified.caller
+    const skipped = auth.identities.slice(0, verified?.caller.identityRank).map(({ name }) => name)
+    if (verified && now() < verified.validUntil && !skipped.includes(requiredIdentity ?? '')) return verified.caller
     if (identities !== undefined) return this.#byJwt(identities, token, digest, requiredIdentity)
     // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
     return (token.startsWith('eyJ') && this.anonymous) || this.#unknown(token)
@@ -130,9 +131,8 @@ export class AuthGate implements Gate {
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
   #unknown(token: string, required?: string): Caller {
-    const isOurs = required || (this.#parts.isStrict && (token.startsWith(TOKEN_PREFIX) || TRUNCATED_JWT.test(token)))
-    const { login } = this.#parts.auth
-    const hint = login === undefined ? '' : '; "terraform login" works only if the provider\'s access tokens are JWTs'
+    const isOurs = required || (this.#parts.isStrict && OWN_TOKEN.test(token))
+    const hint = this.#parts.auth.login ? `; "terraform login" works only if the provider's access tokens are JWTs` : ''
     if (this.anonymous && !isOurs) return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
     const message = 'this mirror does not know the token that was sent; check that it is the token for this mirror'
     throw new MirrorError('TOKEN_UNKNOWN', message + hint, {})

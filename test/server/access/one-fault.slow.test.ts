@@ -34,15 +34,15 @@ type Setup = (typeof setups extends fc.Arbitrary<infer T> ? T : never) & { stric
 type Door = 'download' | 'admin' | Setup['browser']
 
 const USUAL = { source: 'url', policy: 'red', leeway: '60s', isAdmin: false, omitsCa: false } as const
-/** Few generated setups have so much to gain, from two sources of one signer. */
-const NARROW_THEN_WIDE: Omit<Setup, 'strictAccess'> = {
+/** Few generated setups have so much to gain. */
+const narrowThenWide = (source: 'discovery' | 'url'): Omit<Setup, 'strictAccess'> => ({
   identities: [
-    { ...USUAL, claims: MATCHING[0] ?? {}, source: 'discovery' },
+    { ...USUAL, claims: MATCHING[0] ?? {}, source },
     { ...USUAL, claims: MATCHING[3] ?? {}, policy: 'both', isAdmin: true },
   ],
   anonymous: 'both',
   browser: 'catalog',
-}
+})
 
 /** `who` is the name of an identity, `anonymous`, or `error`. The admin listener shows only `access`. */
 interface Outcome {
@@ -250,6 +250,10 @@ async function replaceKey(setup: Setup): Promise<void> {
   })
   if (source === undefined || source === 'file') return
   await configure(setup)
+  publish([nextKey])
+  serve(source, key.keySet)
+  await expectNoGain(setup, 'key replaced, source out of date', { key: nextKey, mayBecome: 'a later identity' })
+  await configure(setup)
   for (const each of [key, nextKey]) {
     publish([each])
     await observe('download', { key: each })
@@ -268,7 +272,11 @@ test.for([false, true])(
       await breakEachThing(setup)
       await replaceKey(setup)
     })
-    await fc.assert(property, { numRuns: 7, examples: [[NARROW_THEN_WIDE]], endOnFailure: true })
+    await fc.assert(property, {
+      numRuns: 7,
+      examples: [[narrowThenWide('discovery')], [narrowThenWide('url')]],
+      endOnFailure: true,
+    })
   },
 )
 
@@ -286,7 +294,7 @@ test.for([
     aheadMs = 13 * HOUR
     expect((await download(session)).who).toBe(who)
     expect((await get(`${mirror.url}sign-out`, session)).cookie).toBe('terramirror-session=')
-    for (const token of ['tmr_deleted', issue({}).slice(0, 120)])
+    for (const token of ['tmr_deleted', '"tmr_quoted"', issue({}).slice(0, 120)])
       expect((await download({ authorization: `Bearer ${token}` })).who).toBe(who)
     for (const token of ['of-the-origin', key.jwt({ aud: 'the origin' })])
       expect((await download({ authorization: `Bearer ${token}` })).who).toBe('anonymous')
