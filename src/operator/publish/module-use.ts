@@ -33,6 +33,10 @@ const LOCAL =
   /(?:^|\/)(?:(?:\.?venv|node_modules|coverage|reports?|tmp|logs?)\/|kubeconfig[^/]*$|(?:tfplan|plan\.out)$)|\.(?:log|tfplan)$/
 /** What a script creates, and the targets of a Makefile. */
 const CREATES = /\b(?:mkdir|rm -\w*r)[^;&|\n]*|(?<!unzip.{0,20}) -o +\S+|^[\w./-]+(?=:.*\n\t)/gm
+/** The instructions of a Dockerfile whose paths are in the image. */
+const IN_IMAGE = /^(?!(?:COPY|ADD) (?!.*--from=))[A-Z]+ (?:.*\\\r?\n)*.*/gm
+/** Targets and subcommands. Most of a Makefile is for developers, so `make` alone does not name it. */
+const NOT_PATHS = /(?:^|[;&])\s*make(?: +\w[\w-]*)*(?!\S)|\b(?:docker|podman)(?: buildx)? build\b/gm
 const OWN_DIRECTORY =
   /dirname.*\$\{?0|(?:realpath|readlink).*\$\{?0|\$\{0%|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
 const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
@@ -89,7 +93,10 @@ export async function findUses(
   for (const [path, { module }] of uses) {
     const file = files.get(path)
     if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
-    const content = await text(file.read())
+    const whole = await text(file.read())
+    const content = path.includes('Dockerfile')
+      ? whole.replaceAll(IN_IMAGE, (lines) => lines.replaceAll(/./g, ''))
+      : whole
     const knowsDirectory = open.has(module) || OWN_DIRECTORY.test(content)
     const made = namesIn(content.match(CREATES)?.join(' ') ?? '', true)
     if (parentOf(path) !== module) reachDamaged(parentOf(path), { place: path, module })
@@ -116,14 +123,14 @@ function isSpecific(pattern: string): boolean {
  */
 function namesIn(source: string, knowsDirectory: boolean): string[] {
   const code = source
-    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*|^COPY .*--from=.*/g, '')
+    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*/g, '')
     .replaceAll(/\$\{\w+:?[-=]([^{}]+)\}/g, '$1')
     .replaceAll(/\$\{[^{}]*\}|\$\w+|\$\([^()/]*\)/g, '*')
     .replaceAll('\\', '/')
     .replace(/^\s*(?:from|import) (\w+)/, './$1 ./$1.py')
     .replaceAll(/\brequire\(["'](\.[^"']+)/g, '$1.js $1')
-    .replaceAll(/(?:^|[;&])\s*make(?: +\w[\w-]*)*(?!\S)/gm, ' Makefile')
-    .replaceAll(/\b(?:docker|podman)(?: buildx)? build\b/g, 'Dockerfile')
+    .replaceAll(/\b(?:docker|podman)(?: buildx)? build\b(?![^;&]* (?:-f|--file|--target))/g, 'Dockerfile')
+    .replaceAll(NOT_PATHS, ' ')
   const quoted = code.split(/["']/).filter((part) => /^[\w*./ -]+$/.test(part))
   return [...quoted, ...(code.match(/[\p{L}\p{N}_*./@+:-]+/gu) ?? [])]
     .flatMap((word) => word.split(':').filter((part) => part === word || part.includes('/')))

@@ -37,10 +37,15 @@ test.each<[string, Files?]>([
 })
 
 test.each<[string, Files]>([
-  [running('make -C @'), { Makefile: 'all: build/app\n\tbuild/app dist\nbuild/app:\n\tcc -o $@ a.c' }],
-  [running('make build', 'working_dir = path.module'), { Makefile: 'all:\n\tcc -o build/app\n\tunzip -q -o dist/app' }],
+  [running('make -C @ -f Makefile'), { Makefile: 'all: build/app\n\tbuild/app dist\nbuild/app:\n\tcc -o $@ a.c' }],
+  [
+    running('make build -f Makefile', 'working_dir = path.module'),
+    { Makefile: 'all:\n\tcc -o build/app\n\tunzip -q -o dist/app' },
+  ],
   [running('docker build -t a @'), { Dockerfile: 'COPY dist/app /\nCOPY --from=a build/app /' }],
-  [running('cd @ && echo make sure && dist/app'), { Makefile: 'lint:\n\tbuild/app' }],
+  [running('docker build @'), { Dockerfile: 'COPY a \\\n dist /\nRUN a && \\\n b build\nCMD ["build/app"]' }],
+  [running('cd @ && docker build -f other . && dist/app'), { Dockerfile: 'COPY build /' }],
+  [running('cd @ && make zip && dist/app'), { Makefile: 'lint:\n\tbuild/app' }],
 ])('a tool that the module runs needs what it reads, but not what it builds: %s', async (main, files) => {
   expect(await usedBy(main, files)).toEqual(['dist'])
 })
