@@ -18,8 +18,27 @@ import { findServedTarget, needsOtherRefs, parseGitCall } from './git-routing.ts
  * either for the forwarder or for the host. Git has already applied the user's `insteadOf` rules to URL.
  */
 
-/** Tells git that it is connected. Standard input and output then belong to `$service`, such as `git-upload-pack`. */
-const ACCEPT_CONNECT = `read -r command; printf 'connect\\n\\n'; read -r command service; [ "$service" ] || exit 0; echo`
+/**
+ * Takes git's options, and tells git that it is connected. Standard input and output then belong to `$service`, such as
+ * `git-upload-pack`. Without -r, `read` removes the backslashes of a quoted value.
+ */
+const ACCEPT_CONNECT = `service= family=
+while read command name value; do
+  case $command:$name in
+    capabilities:) printf 'option\\nconnect\\n\\n' ;;
+    option:servpath) value=\${value#\\"}; service=\${value%\\"}; echo ok ;;
+    option:family) family=-\${value#ipv}; echo ok ;;
+    option:*) echo unsupported ;;
+    *) break ;;
+  esac
+done
+[ "$command" = connect ] || exit 0; service=\${service:-$name}; echo`
+
+/** A program for Node.js that starts a push to `git://`, as gitprotocol-pack(5) describes. */
+const PUSH_TO_DAEMON = `const [, host, path] = process.argv, { hostname, port } = url.urlToHttpOptions(new URL('git://' + host))
+const request = 'git-receive-pack ' + path + '\\0host=' + host + '\\0', socket = net.connect(port ?? 9418, hostname)
+socket.write((Buffer.byteLength(request) + 4).toString(16).padStart(4, '0') + request)
+process.stdin.pipe(socket).pipe(process.stdout)`
 
 const { env } = process
 const [, , settingsFile = '', aliasPid = '', remote = '', url = ''] = process.argv
@@ -48,7 +67,7 @@ function isDownload(): boolean {
 /** Empty if the system does not tell. */
 function readParentCommand(pid: string): string[] {
   const ps = (field: string, of: string) =>
-    execFileSync('/bin/ps', ['-ww', '-o', `${field}=`, '-p', of])
+    execFileSync('/bin/ps', ['-ww', '-o', `${field}=`, '-p', of], { timeout: 10_000 })
       .toString()
       .trim()
   try {
@@ -81,14 +100,14 @@ function connectToHost(): string[] {
   const check = `git ls-remote -- ${shellQuote(url)} HEAD </dev/null >/dev/null || exit`
   if (protocol === '' && scheme !== undefined) return [check, startHelper(scheme, url)]
   if (protocol === 'file' && !attempt(() => statSync(path).isFile()))
-    return [check, ...begin, `exec git "\${service#git-}" ${shellQuote(path)}`]
-  // For git:// and bundles, git has no program that could take over the connection.
-  const copy = `${shellQuote(settingsFile)}-$$`
+    return [check, ...begin, `exec /bin/sh -c "$service "${shellQuote(shellQuote(path))}`]
+  // For git:// and bundles, git has no program that could take over the connection, so a fetch reads a copy.
+  const push = [process.execPath, '-e', PUSH_TO_DAEMON, '--', field('hostandport'), path].map(shellQuote).join(' ')
   return [
-    `(unset GIT_DIR GIT_WORK_TREE; git clone --quiet --mirror -- ${shellQuote(url)} ${copy}) </dev/null || exit`,
+    `copy=$(mktemp -d) || exit; trap 'rm -rf "$copy"' EXIT`,
+    `(unset GIT_DIR GIT_WORK_TREE; git clone --quiet --mirror -- ${shellQuote(url)} "$copy") </dev/null || exit`,
     ...begin,
-    `[ "$service" != git-receive-pack ] || { echo 'terramirror: push to the URL instead of the remote' >&2; exit 1; }`,
-    `exec git "\${service#git-}" ${copy}`,
+    `if [ "$name" = git-receive-pack ]; then ${protocol === 'git' ? `NODE_OPTIONS= ${push}` : 'false'}; else git "\${name#git-}" "$copy"; fi`,
   ]
 }
 
@@ -103,7 +122,7 @@ function startSsh(host: string, port: string, path: string): string[] {
   const isOpenSsh = variant === 'auto' ? `${ssh} -G ${destination} </dev/null >/dev/null 2>&1` : variant === 'ssh'
   return [
     `if ${isOpenSsh}; then set -- -o SendEnv=GIT_PROTOCOL; else set --; fi`,
-    `exec ${ssh} "$@" ${destination} "$service "${shellQuote(shellQuote(path))}`,
+    `exec ${ssh} "$@" $family ${destination} "$service "${shellQuote(shellQuote(path))}`,
   ]
 }
 

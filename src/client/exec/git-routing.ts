@@ -8,14 +8,14 @@ import { type GitSettings, SECRET_HEADER } from './git-configuration.ts'
  */
 
 /** Git's own options whose value may be the next argument. */
-const WITH_VALUE = new Set(['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source'])
+export const WITH_VALUE = ['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source']
 /** Names refs other than branches and tags, in full or as `pull/7/head`. */
 const OTHER_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
 
 /** Splits the arguments of `git OPTIONS… COMMAND ARGS…`. */
 export function parseGitCall(words: readonly string[]): { options: string[]; command: string; args: string[] } {
   let position = 0
-  while (words[position]?.startsWith('-')) position += WITH_VALUE.has(words[position] ?? '') ? 2 : 1
+  while (words[position]?.startsWith('-')) position += WITH_VALUE.includes(words[position] ?? '') ? 2 : 1
   const [command = '', ...args] = words.slice(position)
   return { options: words.slice(0, position), command, args }
 }

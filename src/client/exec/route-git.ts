@@ -43,9 +43,9 @@ function git(...query: string[]): string {
 
 /** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
 function isDownload(): boolean {
-  if (needsOtherRefs(args)) return false
-  if (command === 'clone' || command === 'ls-remote') return !args.includes('--get-url')
-  if (!['fetch', 'pull', 'submodule'].includes(command)) return false
+  if (command === 'clone' || command === 'ls-remote') return !needsOtherRefs(args) && !args.includes('--get-url')
+  // A pattern such as `refs/*` gets what the mirror has, so that it works on a runner that reaches only the mirror.
+  if (needsOtherRefs(args.filter((arg) => !arg.includes('*')))) return false
   const directory = git('rev-parse', '--absolute-git-dir')
   const { TF_DATA_DIR: data } = process.env
   return DOWNLOAD.test(directory) || (!!data && directory.includes(`/${basename(data)}/modules/`))

@@ -10,6 +10,7 @@ import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
 import { addGitParameters } from './git-configuration.ts'
 import { listModuleIncludes } from './git-module-rules.ts'
+import { WITH_VALUE } from './git-routing.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
 import type { Session } from './session.ts'
 
@@ -135,16 +136,27 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
   return [
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),
-    'for terramirror_word; do',
-    '  case $terramirror_word in',
+    'terramirror_command= terramirror_is_value= terramirror_rules=',
+    'terramirror_examine() {',
+    // As `parseGitCall`. Only git's own options remain as arguments.
+    '  for terramirror_word; do',
+    '    shift; [ "$terramirror_command" ] && continue',
+    '    case $terramirror_is_value$terramirror_word in',
+    `      ${WITH_VALUE.join(' | ')}) terramirror_is_value=-: ;;`,
+    '      -*) terramirror_is_value= ;;',
+    '      *) terramirror_command=$terramirror_word; continue ;;',
+    '    esac',
+    '    set -- "$@" "$terramirror_word"',
+    '  done',
+    '  case $terramirror_command in',
     '    clone | config | fetch | ls-remote | remote) terramirror_suspend_rules ;;',
     // In the user's own repository, these start programs that may need the rules.
     '    pull | push | submodule)',
-    '      PATH=$terramirror_path "$terramirror_program" config remote.origin.vcs </dev/null >/dev/null 2>&1 && terramirror_suspend_rules ;;',
+    '      PATH=$terramirror_path "$terramirror_program" "$@" config remote.origin.vcs </dev/null >/dev/null 2>&1 && terramirror_suspend_rules ;;',
     '  esac',
-    'done',
-    'terramirror_rules=',
-    'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',
+    '}',
+    'terramirror_examine "$@"',
+    'case $terramirror_command in clone | ls-remote | fetch | pull | submodule)',
     `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
     'esac',
     'set -- "PATH=$terramirror_path" "$terramirror_program" "$@"',

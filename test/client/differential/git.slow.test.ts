@@ -1,6 +1,9 @@
+import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
+import { once } from 'node:events'
 import { globSync } from 'node:fs'
 import { chmod, readFile } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
@@ -327,8 +330,21 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       const script = `chmod +x ssh; cp ssh wrapper; cp ssh plink
         for program in ssh wrapper plink; do for url in "me@elsewhere.test:it's 5%" ssh://elsewhere.test:2222/~me/a%20b ssh://-x/a; do
           GIT_SSH=$PWD/$program git clone -- "$url" .terraform/modules/a || echo $?
-        done; done; cat log`
+        done; done
+        GIT_SSH=$PWD/ssh git clone -4 --upload-pack '"my pack" --strict' elsewhere.test:a .terraform/modules/a || cat log`
       expect((await compareScript(cwd, script)).observed).toContain("-p|2222|elsewhere.test|git-upload-pack '~me/a b'")
+    })
+
+    test('clones from git:// and pushes to it', async () => {
+      const daemon = ['daemon', '--inetd', '--export-all', '--enable=receive-pack']
+      await using server = createServer({ pauseOnConnect: true }, (socket) => {
+        spawn('git', daemon, { stdio: [socket, socket, 'ignore'] }).on('exit', () => socket.destroy())
+      }).listen(0, '127.0.0.1')
+      await once(server, 'listening')
+      const script = `git clone -q git://127.0.0.1:${(server.address() as AddressInfo).port}${live.path} .terraform/modules/a
+        cd .terraform/modules/a; git push -q origin HEAD:refs/a/b; git ls-remote origin a/b; git push -q origin :refs/a/b`
+      const run = await compareScript(await callModules(), script)
+      expect(run).toMatchObject({ code: 0, observed: expect.stringContaining('refs/a/b') })
     })
 
     test('reads local repositories and bundles, but not for a submodule', async () => {
@@ -363,6 +379,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       })
       expect(run).toMatchObject({ code: 1, summary: expect.stringContaining('Rejected') })
     })
+  })
+
+  test('updates a module from another directory, and by a pattern, on a runner that reaches only the mirror', async () => {
+    const git = 'GIT_ALLOW_PROTOCOL=http:https git -c a.b=c -C .terraform/modules/open'
+    const script = `${name} get; ${git} fetch origin '+refs/*:refs/all/*'; ${git} pull origin main`
+    const options = { cwd: await callModules('open'), env: { https_proxy: 'http://127.0.0.1:1' } }
+    expect(await laptop.exec(['sh', '-ec', script], options)).toMatchObject({ code: 0 })
   })
 
   test("keeps the caller's git -c settings when it takes back its own", async () => {
