@@ -22,6 +22,7 @@ const PROGRAMS = [
   'src/server/upstream/git/ssh-connect.ts',
   'src/server/upstream/git/launcher/git-launcher.ts',
   'src/terraform/hcl/regex-engine.ts',
+  'src/terraform/hcl/yaml-parser.ts',
 ]
 
 /** An `import` of node:http reads all of its exports, and the one for WebSocket loads a whole HTTP client in 30 ms or more. */

@@ -180,6 +180,25 @@ export class MirrorConnection implements Disposable {
   }
 }
 
+/** A mirror that has accepted this caller. The caller disposes of it. */
+export interface OpenMirror extends Disposable {
+  readonly connection: MirrorConnection
+  readonly profile: ClientProfile
+  readonly isBuiltIn: boolean
+  /** What it took to reach a team's mirror. */
+  readonly hasPrivateCa?: boolean
+  readonly hasCredentials?: boolean
+}
+
+/** Fetches the profile. The result owns the connection, which is closed if this fails. */
+export async function openConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<OpenMirror> {
+  using opened = new DisposableStack()
+  const profile = await opened.use(connection).fetchProfile()
+  connection.requiredIdentity = profile.identity
+  const resources = opened.move()
+  return { connection, profile, isBuiltIn, [Symbol.dispose]: () => resources.dispose() }
+}
+
 /** The path that a relative link in the response for `path` leads to. */
 export function resolveLink(path: string, link: string): string {
   return new URL(link, `http://mirror/${path}`).pathname.slice(1)

@@ -5,12 +5,11 @@ import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
 import { note } from '../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
-import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { LOGIN_PATH, LoginSettings } from '../terraform/protocol/login.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
 import { type CredentialOptions, type Credentials, findCredentials, LOGIN_SOURCE } from './credentials.ts'
 import { LoginFile, type StoredLogin } from './login/stored-login.ts'
-import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
+import { MirrorConnection, type MirrorEndpoint, type OpenMirror, openConnection } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
 import { findTerraformCredentials } from './terraform-credentials.ts'
 
@@ -19,16 +18,6 @@ const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATU
 export interface MirrorOptions extends CredentialOptions, TrustOptions {
   /** The base URL of a team's mirror. Undefined for the built-in one. */
   readonly url: URL | undefined
-}
-
-/** A mirror that has accepted this caller. The caller disposes of it. */
-export interface OpenMirror extends Disposable {
-  readonly connection: MirrorConnection
-  readonly profile: ClientProfile
-  readonly isBuiltIn: boolean
-  /** What it took to reach a team's mirror. */
-  readonly hasPrivateCa?: boolean
-  readonly hasCredentials?: boolean
 }
 
 /**
@@ -168,15 +157,6 @@ export async function reachMirror<T>(
     const message = `cannot use the mirror ${endpoint.url}: ${explain(error, endpoint, source)}`
     throw new MirrorError(error.code, message, error.fields, error)
   }
-}
-
-/** Fetches the profile. The result owns the connection, which is closed if this fails. */
-export async function openConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<OpenMirror> {
-  using opened = new DisposableStack()
-  const profile = await opened.use(connection).fetchProfile()
-  connection.requiredIdentity = profile.identity
-  const resources = opened.move()
-  return { connection, profile, isBuiltIn, [Symbol.dispose]: () => resources.dispose() }
 }
 
 function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {

@@ -59,6 +59,23 @@ describe('the bundle', () => {
     expect(UNBUNDLED).toEqual(expect.arrayContaining(foreign))
   })
 
+  test('gives a shim of exec no libraries but zod and semver, and neither logins nor the server', async () => {
+    const read = (name: string) => readFile(join(dirname(main), name), 'utf8')
+    const files = new Set(['exec-client.js'])
+    let sources = ''
+    for (const name of files) {
+      for (const [, next = ''] of (await read(name)).matchAll(/^import [^;]*"\.\/([^"]+)";/gm)) files.add(next)
+      sources += JSON.parse(await read(`${name}.map`).catch(() => '{}')).sources
+    }
+    expect(new Set(sources.match(/(?<=node_modules\/)[^/]+/g))).toEqual(new Set(['zod', 'semver']))
+    expect(sources).not.toMatch(/src\/(?:server|client\/login)/)
+  })
+
+  test('has the libraries that HCL functions load on first use', async () => {
+    const script = "require('./yaml-parser.js').parse('a: 1').a + require('./regex-engine.js').RE2JS.quote('.')"
+    expect((await run(process.execPath, ['-p', script], { cwd: dirname(main) })).stdout).toBe('1\\.\n')
+  })
+
   test('verifies a rare key, fetches, serves and hashes without the project around it', async () => {
     const key = await createOriginKey({ algorithm: 'secp256k1' })
     const { sha256, body } = (await origin.publish({ provider: 'acme/rare', version: '1.0.0', key })).package(

@@ -4,7 +4,8 @@ import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { Session, type SessionSettings } from '../exec/session.ts'
 import { findDefaultUrl, readLoginUrl } from '../login/default-mirror.ts'
-import { type OpenMirror, openMirror } from '../open-mirror.ts'
+import type { OpenMirror } from '../mirror-connection.ts'
+import { openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
 
 export interface MirrorFlags {

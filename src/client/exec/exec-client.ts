@@ -4,8 +4,7 @@ import { note } from '../../command-line/terminal/output.ts'
 import { CommandRunner } from './child-process.ts'
 import { endLike } from './end-like.ts'
 import { identifyClient, runClient } from './run-client.ts'
-import { Session } from './session.ts'
-import { NODE_OPTIONS_VARIABLE } from './shims.ts'
+import { NODE_OPTIONS_VARIABLE, Session } from './session.ts'
 
 /*
  * `terramirror exec-client SESSION CLIENT ARGUMENTS…`, which a shim calls for Terragrunt, or if the client will download

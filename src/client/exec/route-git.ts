@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { basename, dirname, resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import {
   allowsProtocol,
   formatGitConfiguration,
@@ -17,9 +17,6 @@ import { findServedTarget, findTarget, needsOtherRefs, parseGitCall } from './gi
  * The program that the `git` shim runs before a call that may download a module: `route-git SETTINGS_FILE GIT_ARGUMENTS…`.
  * It prints the path of a configuration file for that call, or nothing if git must run as it would without `exec`.
  */
-
-/** The git directories of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
-const DOWNLOAD = /\/(?:\.terraform|\.terragrunt-(?:cache|stack)|terragrunt\/cas|[\w-]{27}\/[\w-]{27}|getter\d+\/temp)\//
 
 const [, , settingsFile = '', ...words] = process.argv
 const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
@@ -41,14 +38,11 @@ function git(...query: string[]): string {
   return queryGit([...options, ...query], env)
 }
 
-/** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
+/** Requests for refs that the mirror does not list are left alone. */
 function isDownload(): boolean {
   if (command === 'clone' || command === 'ls-remote') return !needsOtherRefs(args) && !args.includes('--get-url')
   // A pattern such as `refs/*` gets what the mirror has, so that it works on a runner that reaches only the mirror.
-  if (needsOtherRefs(args.filter((arg) => !arg.includes('*')))) return false
-  const directory = git('rev-parse', '--absolute-git-dir')
-  const { TF_DATA_DIR: data } = process.env
-  return DOWNLOAD.test(directory) || (!!data && directory.includes(`/${basename(data)}/modules/`))
+  return !needsOtherRefs(args.filter((arg) => !arg.includes('*')))
 }
 
 function listsAllRefs(): boolean {

@@ -6,13 +6,15 @@ import { z } from 'zod'
 import { attempt } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { MirrorConnection } from '../mirror-connection.ts'
-import { type OpenMirror, openConnection } from '../open-mirror.ts'
+import { MirrorConnection, type OpenMirror, openConnection } from '../mirror-connection.ts'
 import { withoutGitInclude } from './git-configuration.ts'
 import type { ClientReport } from './traffic.ts'
 
 /** Names the session's directory in the environment of the command. */
 export const SESSION_VARIABLE = 'TERRAMIRROR_SESSION'
+/** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
+export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
+
 export const LINK_MODES = ['link', 'copy'] as const
 
 const PREFIX = 'terramirror-session-'

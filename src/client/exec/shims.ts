@@ -12,13 +12,21 @@ import { addGitParameters } from './git-configuration.ts'
 import { listModuleIncludes } from './git-module-rules.ts'
 import { WITH_VALUE } from './git-routing.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
-import type { Session } from './session.ts'
+import { NODE_OPTIONS_VARIABLE, type Session } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
+const TERRAGRUNT_HASH = '[A-Za-z0-9_-]'.repeat(27)
+/** Parts of the paths of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
+const DOWNLOADS = [
+  '.terraform',
+  '.terragrunt-cache',
+  '.terragrunt-stack',
+  'terragrunt/cas',
+  `${TERRAGRUNT_HASH}/${TERRAGRUNT_HASH}`,
+  'getter[0-9]*/temp',
+]
 const PROBE_LIMIT_MS = 30_000
 const OWN_GIT_PARAMETERS = `\${terramirror_own:+"GIT_CONFIG_PARAMETERS=$terramirror_own"}`
-/** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
-export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
 /**
  * Writes a `terraform`, a `tofu`, a `terragrunt` and a `git` into the session, for those that are installed. A call that downloads nothing
@@ -40,8 +48,7 @@ export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Prom
       ({ command }) => [session.clientShims, command, formatClientShim(command, session, env)] as const,
     ),
     [session.gitShims, 'git', formatGitShim(session, env)] as const,
-    // Almost any command of Terragrunt may download a source.
-    [session.terragruntShim, 'terragrunt', [`terramirror_run ${formatExecClient(session)}`]] as const,
+    [session.terragruntShim, 'terragrunt', formatTerragruntShim(session)] as const,
   ]
   for (const [directory, name, lines] of shims) {
     const [file, real] = [join(directory, name), findOnPath(name)]
@@ -86,6 +93,8 @@ function formatClientShim(client: string, session: Session, env: NodeJS.ProcessE
     ...removeFromPath(clientShims, gitShims, session.terragruntShim),
     ...defineSuspendRules(session, env),
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
+    'for terramirror_other; do case $terramirror_other in -h | -help | --help) terramirror_word= ;; esac; done',
+    'case "$terramirror_word $* " in providers*" lock "* | providers*" mirror "*) ;; providers*) terramirror_word= ;; esac',
     'case $terramirror_word in',
     `  ${DOWNLOADING_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
     // A provisioner may run another `init`, so the shims of clients stay on the PATH. They do so only once, which the absence
@@ -104,6 +113,18 @@ function formatClientShim(client: string, session: Session, env: NodeJS.ProcessE
     `  set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"`,
     'fi',
     'terramirror_run $terramirror_unset "$@"',
+  ]
+}
+
+/** Almost any command of Terragrunt may download a source. */
+function formatTerragruntShim(session: Session): string[] {
+  return [
+    ...removeFromPath(session.terragruntShim),
+    'case $* in',
+    '  -v | -version | --version | -h | -help | --help | hclfmt* | "hcl fmt"* | "hcl format"*)',
+    '    terramirror_run "PATH=$terramirror_path" "$terramirror_program" "$@" ;;',
+    `  *) terramirror_run ${formatExecClient(session)} ;;`,
+    'esac',
   ]
 }
 
@@ -137,6 +158,8 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),
     'terramirror_command= terramirror_is_value= terramirror_rules=',
+    'terramirror_git() { PATH=$terramirror_path "$terramirror_program" "$@" </dev/null 2>/dev/null; }',
+    // Succeeds if the call may download a module. The user's own repositories are left alone.
     'terramirror_examine() {',
     // As `parseGitCall`. Only git's own options remain as arguments.
     '  for terramirror_word; do',
@@ -151,14 +174,21 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     '  case $terramirror_command in',
     '    clone | config | fetch | ls-remote | remote) terramirror_suspend_rules ;;',
     // In the user's own repository, these start programs that may need the rules.
-    '    pull | push | submodule)',
-    '      PATH=$terramirror_path "$terramirror_program" "$@" config remote.origin.vcs </dev/null >/dev/null 2>&1 && terramirror_suspend_rules ;;',
+    '    pull | push | submodule) terramirror_git "$@" config remote.origin.vcs >/dev/null && terramirror_suspend_rules ;;',
     '  esac',
+    '  case $terramirror_command in',
+    '    clone | ls-remote) return 0 ;;',
+    '    fetch | pull) ;;',
+    '    submodule) [ -e "$(terramirror_git "$@" rev-parse --show-toplevel)/.gitmodules" ] || return 1 ;;',
+    '    *) return 1 ;;',
+    '  esac',
+    `  terramirror_data=\${TF_DATA_DIR%/}`,
+    '  case $(terramirror_git "$@" rev-parse --absolute-git-dir) in',
+    `    ${DOWNLOADS.map((each) => `*/${each}/*`).join(' | ')} | */"\${terramirror_data##*/}"/modules/*) return 0 ;;`,
+    '  esac',
+    '  return 1',
     '}',
-    'terramirror_examine "$@"',
-    'case $terramirror_command in clone | ls-remote | fetch | pull | submodule)',
-    `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
-    'esac',
+    `terramirror_examine "$@" && terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null)`,
     'set -- "PATH=$terramirror_path" "$terramirror_program" "$@"',
     'if [ -n "$terramirror_rules" ]; then',
     `  terramirror_count=\${GIT_CONFIG_COUNT:-0}`,

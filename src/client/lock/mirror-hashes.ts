@@ -18,8 +18,7 @@ import {
   readConfiguredTokens,
   readUserCliConfiguration,
 } from '../exec/user-cli-configuration.ts'
-import type { MirrorConnection } from '../mirror-connection.ts'
-import type { OpenMirror } from '../open-mirror.ts'
+import type { MirrorConnection, OpenMirror } from '../mirror-connection.ts'
 import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
 
 const AT_ONCE = 8

@@ -4,7 +4,7 @@ import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { CommandRunner, Ending } from '../exec/child-process.ts'
 import type { Session } from '../exec/session.ts'
-import type { OpenMirror } from '../open-mirror.ts'
+import type { OpenMirror } from '../mirror-connection.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledItems } from './installed-items.ts'

@@ -1,5 +1,6 @@
+import { createRequire } from 'node:module'
 import { posix } from 'node:path'
-import { parse as parseYaml } from 'yaml'
+import type { parse as parseYaml } from 'yaml'
 import { metered } from './evaluation-budget.ts'
 import { MAX_FILE_LENGTH } from './file-fault.ts'
 import { findMatches, replaceMatches } from './regex.ts'
@@ -12,6 +13,7 @@ import {
   EvaluationError,
   fromJson,
   isObject,
+  lazy,
   NotConstant,
   type ObjectValue,
   type Value,
@@ -19,6 +21,11 @@ import {
 
 /** Functions by name. They throw `NotConstant`. */
 export type Functions = Readonly<Record<string, (...args: (Value | undefined)[]) => Value>>
+
+/** Evaluation is synchronous, so it cannot wait for `import()`. */
+const yamlParser = lazy((): typeof import('./yaml-parser.ts') =>
+  createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './yaml-parser.ts' : './yaml-parser.js'),
+)
 
 /** The YAML parser blocks the process for about a second a megabyte. */
 const MAX_YAML_LENGTH = 131_072
@@ -95,7 +102,8 @@ export const PURE_FUNCTIONS: Functions = {
   values: (object) => sortedMembers(asObject(object)).map(([, member]) => member()),
   yamldecode(text) {
     if (asString(text).length > MAX_YAML_LENGTH) throw new NotConstant('the YAML text is too large')
-    return decode(asString(text), (yaml) => parseYaml(yaml, YAML_OPTIONS))
+    const { parse } = yamlParser()
+    return decode(asString(text), (yaml) => parse(yaml, YAML_OPTIONS))
   },
 }
 

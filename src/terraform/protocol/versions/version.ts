@@ -1,4 +1,5 @@
-import { parse, SemVer } from 'semver'
+import SemVer from 'semver/classes/semver.js'
+import parse from 'semver/functions/parse.js'
 import { MirrorError } from '../../../base/errors.ts'
 
 declare const versionBrand: unique symbol
