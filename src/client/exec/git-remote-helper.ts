@@ -104,7 +104,7 @@ function connectToHost(): string[] {
   // For git:// and bundles, git has no program that could take over the connection, so a fetch reads a copy.
   const push = [process.execPath, '-e', PUSH_TO_DAEMON, '--', field('hostandport'), path].map(shellQuote).join(' ')
   return [
-    `copy=$(mktemp -d) || exit; trap 'rm -rf "$copy"' EXIT`,
+    `copy=$(mktemp -d "$GIT_DIR/copy-XXXXXX") || exit; trap 'rm -rf "$copy"' EXIT`,
     `(unset GIT_DIR GIT_WORK_TREE; git clone --quiet --mirror -- ${shellQuote(url)} "$copy") </dev/null || exit`,
     ...begin,
     `if [ "$name" = git-receive-pack ]; then ${protocol === 'git' ? `NODE_OPTIONS= ${push}` : 'false'}; else git "\${name#git-}" "$copy"; fi`,
