@@ -18,6 +18,14 @@ export function acceptsOnlyH1(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('Terraform/0.13.') === true
 }
 
+/**
+ * True for OpenTofu 1.10 and 1.11, which unpack an archive once more to check a listed `h1:`. Earlier versions stop at
+ * `zh:`. Later ones check it too, but need it for `trust_all_hashes`, which their requests do not show.
+ */
+export function prefersOnlyZh(userAgent: string | undefined): boolean {
+  return /^OpenTofu\/1\.1[01]\./.test(userAgent ?? '')
+}
+
 /** True for git, which prints the body of an error only if it is plain text. */
 export function isGit(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('git/') === true

@@ -5,15 +5,23 @@ import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
 import type { HotDocuments } from './hot-documents.ts'
 import { acceptedBy, RenderedDocument } from './rendered-document.ts'
 
-/** Sends a document, compressed if the client accepts gzip. With `hot`, it is kept for repeated requests while it is current. */
-export function sendDocument(context: Context<HttpEnv>, result: CacheResult<unknown>, hot?: HotDocuments): Response {
+/**
+ * Sends a document, compressed if the client accepts gzip. With `hot`, it is kept for repeated requests while it is current.
+ * `vary` names the request headers that it depends on, which `keyOf` must cover.
+ */
+export function sendDocument(
+  context: Context<HttpEnv>,
+  result: CacheResult<unknown>,
+  hot?: HotDocuments,
+  vary?: readonly string[],
+): Response {
   const { outcome, reason, staleForMs, isCurrent } = result
   const { incoming } = context.env
   const exchange = exchangeOf(incoming)
   exchange.outcome = outcome
   if (reason !== undefined) exchange.error = reason
   if (staleForMs !== undefined) exchange.staleForMs = staleForMs
-  const document = new RenderedDocument(result, cacheControl(context, 'document'))
+  const document = new RenderedDocument(result, cacheControl(context, 'document'), vary)
   if (hot !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
     hot.keep(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })

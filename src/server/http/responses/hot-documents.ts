@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { LRUCache } from 'lru-cache'
 import type { CacheOutcome } from '../../mirror/call.ts'
 import type { View } from '../../mirror/view.ts'
+import { prefersOnlyZh } from '../requests/client-program.ts'
 import type { RequestAccount, Tally } from '../requests/request-account.ts'
 import type { Accepted, RenderedDocument } from './rendered-document.ts'
 
@@ -32,8 +33,8 @@ const MAX_BYTES = 16 * 1024 * 1024
 const ENTRY_BYTES = 4_096
 
 /**
- * Documents that were just rendered, by view, `Host` and exact path: the app has accepted the same request before. Limited
- * in bytes. A document that is no longer current is not found.
+ * Documents that were just rendered, by view, type of client, `Host` and exact path: the app has accepted the same request
+ * before. Limited in bytes. A document that is no longer current is not found.
  */
 export class HotDocuments {
   readonly #entries = new LRUCache<string, Entry>({ maxSize: MAX_BYTES })
@@ -62,7 +63,7 @@ export class HotDocuments {
 }
 
 export function keyOf({ id }: View, { headers, url }: IncomingMessage): string {
-  return `${id} ${headers.host} ${url}`
+  return `${id} ${prefersOnlyZh(headers['user-agent'])} ${headers.host} ${url}`
 }
 
 class Entry {

@@ -26,13 +26,13 @@ export class RenderedDocument {
   readonly #tag: string
   #compressed: Buffer<ArrayBuffer> | undefined
 
-  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string) {
+  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string, vary: readonly string[] = []) {
     this.bytes = Buffer.from(JSON.stringify(value))
     this.#tag = `"${createHash('sha256').update(this.bytes).digest('base64url').slice(0, 22)}"`
     this.headers = {
       'Content-Type': 'application/json',
       'Cache-Control': cacheControl,
-      Vary: 'Accept-Encoding',
+      Vary: ['Accept-Encoding', ...vary].join(', '),
       ETag: `W/${this.#tag}`,
       'Terramirror-Cache': outcome,
     }

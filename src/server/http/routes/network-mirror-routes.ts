@@ -1,6 +1,7 @@
 import { Hono } from 'hono'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
+import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import { alsoWhile, type Call } from '../../mirror/call.ts'
@@ -8,7 +9,7 @@ import type { Providers } from '../../mirror/providers/providers.ts'
 import type { View } from '../../mirror/view.ts'
 import { signLink, viewOf } from '../requests/caller.ts'
 import { callOf } from '../requests/client-call.ts'
-import { acceptsOnlyH1, isOpenTofu } from '../requests/client-program.ts'
+import { acceptsOnlyH1, isOpenTofu, prefersOnlyZh } from '../requests/client-program.ts'
 import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
 import { type ProviderRouteParts, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
 import { sendDocument } from '../responses/document-response.ts'
@@ -48,17 +49,20 @@ export function createNetworkMirrorRoutes(
     try {
       const { address, version } = releaseIdOf(context, '.json')
       const call = callOf(context, instanceId)
-      if (acceptsOnlyH1(context.req.header('user-agent'))) await ensureH1(providers, view, { address, version }, call)
+      const userAgent = context.req.header('user-agent')
+      if (acceptsOnlyH1(userAgent)) await ensureH1(providers, view, { address, version }, call)
       const result = await providers.listPackages(view, { address, version }, call)
       const signed = signLink(context, formatReleaseName({ address, version }))
       const packages = result.value.map((listed) => ({
         ...listed,
+        hashes: prefersOnlyZh(userAgent) ? withoutRedundantH1(listed.hashes) : listed.hashes,
         url: archiveLink(address, version, listed.platform, signed),
       }))
       return sendDocument(
         context,
         { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) },
         documents,
+        ['User-Agent'],
       )
     } catch (error) {
       // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
@@ -75,6 +79,12 @@ export function createNetworkMirrorRoutes(
   })
 
   return routes
+}
+
+/** Clients compute the `h1:` of the installed files anyway. A zip with directory entries has a second one, which they lock only if it is listed. */
+function withoutRedundantH1(hashes: readonly PackageHash[]): readonly PackageHash[] {
+  const zh = hashes.filter((hash) => hash.startsWith('zh:'))
+  return zh.length === 1 && hashes.length === 2 ? zh : hashes
 }
 
 /**
