@@ -99,7 +99,13 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     provider: new PackageItems(cachedProviders),
     module: new ModuleItems(cachedModules),
   } satisfies Record<ItemKind, ItemRecords>)
-  const hashes = new PackageHashes({ records, blobs, hasher: new PackageHasher(), log })
+  const hashes = new PackageHashes({
+    records,
+    blobs,
+    hasher: new PackageHasher(),
+    isInUse: (digest) => holds.isHeld(digest),
+    log,
+  })
   const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
   const removal = new ItemRemoval({ itemRecords, holds, pins })
   const common = { inventory, holds, observer: metrics.storage, log }

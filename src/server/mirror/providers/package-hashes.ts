@@ -1,9 +1,14 @@
 import { LRUCache } from 'lru-cache'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
 import type { PackageHash, Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { HashRecord } from './release-record.ts'
+
+/** Hashing waits this long at most for an archive's transfers. A slower transfer is not limited by the CPU. */
+const MAX_DELAY_MS = 10_000
+const LOOK_MS = 50
 
 /** Computes the `h1:` hashes of a zip; `terraform/verify/h1-worker.ts` does this in a worker thread, one zip at a time. */
 export interface Hasher extends AsyncDisposable {
@@ -21,9 +26,19 @@ export class PackageHashes {
   readonly #log: Log
   readonly #known = new LRUCache<string, Promise<HashRecord | undefined>>({ max: 20_000 })
   readonly #running = new Map<string, Promise<void>>()
+  readonly #isInUse: ((digest: Sha256) => boolean) | undefined
+  /** Computations that no one waits for, each with the function that ends its delay. */
+  readonly #delayed = new Map<string, () => void>()
   #closed = false
 
-  constructor(parts: { records: RecordStore; blobs: BlobStore; hasher: Hasher; log: Log }) {
+  constructor(parts: {
+    records: RecordStore
+    blobs: BlobStore
+    hasher: Hasher
+    isInUse?: (digest: Sha256) => boolean
+    log: Log
+  }) {
+    this.#isInUse = parts.isInUse
     this.#records = parts.records
     this.#blobs = parts.blobs
     this.#hasher = parts.hasher
@@ -36,8 +51,8 @@ export class PackageHashes {
   }
 
   /**
-   * Starts to compute the hashes if they are missing, and returns at once. `stated` are the hashes that the origin claims,
-   * unsigned; if they are wrong, that is logged.
+   * Computes missing hashes after the archive's current transfers, and returns at once. `stated` are the hashes that the
+   * origin claims, unsigned; if they are wrong, that is logged.
    */
   ensure(digest: Sha256, stated: readonly PackageHash[], name: string): void {
     if (this.#closed || this.#running.has(digest)) return
@@ -60,6 +75,7 @@ export class PackageHashes {
     const known = await this.find(digest)
     if (known !== undefined) return known
     this.ensure(digest, [], name)
+    this.#hurry(digest)
     await this.#running.get(digest)
     return (await this.find(digest)) ?? []
   }
@@ -67,12 +83,28 @@ export class PackageHashes {
   /** Stops computing and closes the hasher. Missing hashes are computed when they are next needed. */
   async close(): Promise<void> {
     this.#closed = true
+    for (const digest of this.#delayed.keys()) this.#hurry(digest)
     await this.#hasher[Symbol.asyncDispose]()
     await Promise.allSettled(this.#running.values())
   }
 
+  /** Leaves the CPU to the clients that are downloading the archive. */
+  async #delay(digest: Sha256): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#delayed.set(digest, resolve)
+    for (let ms = 0; ms < MAX_DELAY_MS && this.#delayed.has(digest) && this.#isInUse?.(digest); ms += LOOK_MS)
+      await settledWithin(promise, LOOK_MS)
+    this.#delayed.delete(digest)
+  }
+
+  #hurry(digest: string): void {
+    this.#delayed.get(digest)?.()
+    this.#delayed.delete(digest)
+  }
+
   async #compute(digest: Sha256, stated: readonly PackageHash[], name: string): Promise<void> {
-    if ((await this.#find(digest)) !== undefined) return
+    await this.#delay(digest)
+    if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
     if (file === undefined) return
     const { hashes, reason } = await this.#hasher.hash(file.path)

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type Hasher, PackageHashes } from '../../../../src/server/mirror/providers/package-hashes.ts'
 import { type PackageHash, parsePackageHash, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
@@ -21,6 +21,7 @@ interface Fixture {
   readonly records: MemoryRecordStore
   readonly lines: Record<string, unknown>[]
   hashed: number
+  isInUse?: boolean
 }
 
 function createHashes(hash: Hasher['hash'] = async () => ({ hashes: [truth] }), records = new MemoryRecordStore()) {
@@ -35,7 +36,12 @@ function createHashes(hash: Hasher['hash'] = async () => ({ hashes: [truth] }), 
     },
     [Symbol.asyncDispose]: async () => disposed.reject(new Error('the hasher is closed')),
   }
-  const fixture: Fixture = { hashes: new PackageHashes({ records, blobs, hasher, log }), records, lines, hashed: 0 }
+  const fixture: Fixture = {
+    hashes: new PackageHashes({ records, blobs, hasher, isInUse: () => fixture.isInUse === true, log }),
+    records,
+    lines,
+    hashed: 0,
+  }
   return blobs.put(zip).then(() => fixture)
 }
 
@@ -54,6 +60,23 @@ describe('the h1 of an archive', () => {
     next.hashes.ensure(digest, [], 'acme/widget')
     await settle()
     expect(next.hashed).toBe(0)
+  })
+
+  it.each<[string, (fixture: Fixture) => unknown]>([
+    ['it ends', (fixture) => Object.assign(fixture, { isInUse: false })],
+    ['someone needs the hash', ({ hashes }) => hashes.get(digest, 'acme/widget')],
+    ['ten seconds have passed', () => vi.advanceTimersByTimeAsync(5_000)],
+  ])('is not computed during a transfer, until %s', async (_, act) => {
+    const fixture = Object.assign(await createHashes(), { isInUse: true })
+    vi.useFakeTimers()
+    onTestFinished(() => void vi.useRealTimers())
+    fixture.hashes.ensure(digest, [], 'acme/widget')
+    await vi.advanceTimersByTimeAsync(5_000)
+    expect(fixture.hashed).toBe(0)
+    await act(fixture)
+    await vi.advanceTimersByTimeAsync(100)
+    vi.useRealTimers()
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
   })
 
   it('that does not exist is remembered, with the reason in the log', async () => {
