@@ -134,6 +134,7 @@ archives:
   maxArchiveSize: 2GB # larger archives are rejected; for modules, this limits the packed and the unpacked size
   recheckAfter: 24h # a cached archive is hashed again before it is served if the last check is older than this
   delivery: verified # send an uncached archive once it is verified; progressive: stream it, and hold back the last 64 KB until then
+  uncompressed: false # also serve /providers-uncompressed/; lock files need their platform's h1: there, which "terramirror lock" adds
 
 # How providers are verified, unless their origin overrides it.
 verification:

@@ -22,7 +22,7 @@ export function redactUrl(url: string | URL): string {
 }
 
 const MAX_SEGMENT = 150
-const PATH_TOKEN = /(?<=\/t\/)[^/]+(?=\/(?:providers|v1|git|releases)\/)/
+const PATH_TOKEN = /(?<=\/t\/)[^/]+(?=\/(?:providers(?:-uncompressed)?|v1|git|releases)\/)/
 
 /** True for a long segment that is not made of words and numbers, as names of files and repositories are. */
 function isRandom(segment: string): boolean {

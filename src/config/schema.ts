@@ -182,6 +182,11 @@ export function createSections(directory: string) {
         .describe(
           '`verified`: an uncached archive is sent only after it is verified. `progressive`: it is streamed while it downloads, and its last 64 KB are held back until it is verified.',
         ),
+      uncompressed: flag()
+        .prefault(false)
+        .describe(
+          "Also serves [uncompressed providers](client-configuration.md#faster-installs-on-a-fast-network) at `/providers-uncompressed/`. There, a lock file needs the `h1:` hash of the client's platform, which `terramirror lock` adds.",
+        ),
     }).describe('How archives are stored and served.'),
     prefetch: prefetch()
       .exactOptional()

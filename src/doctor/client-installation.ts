@@ -1,6 +1,7 @@
 import type { Installation, InstallationMethod } from '../terraform/hcl/client-settings.ts'
 import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
 import { formatPattern, parsePattern, SourceRules, withoutCovered } from '../terraform/hcl/provider-patterns.ts'
+import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
@@ -57,7 +58,7 @@ function judgeUrl({ text, line }: PlacedText, { place }: ClientFile): ClientFile
       `Write ${url.protocol}//${url.host}${url.pathname}/`,
     )
   }
-  if (!url.pathname.endsWith('/providers/')) {
+  if (!isNetworkMirrorUrl(url.pathname)) {
     return problem(
       `the url ends with ${url.pathname}, and the network mirror is below providers/`,
       `Write ${url.protocol}//${url.host}${url.pathname}providers/`,

@@ -24,7 +24,8 @@ export function findRoutes(file: ClientFile): ClientRoute[] {
   const { settings, place } = file
   const stored = findStoredTokens(file)
   const route = (text: string, line: number, origin?: string): ClientRoute[] => {
-    const [, base = ''] = /^(https?:.*\/)(?:providers|v1\/(?:providers|modules)\/[^/]+)\/$/.exec(text) ?? []
+    const [, base = ''] =
+      /^(https?:.*\/)(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)\/[^/]+)\/$/.exec(text) ?? []
     const url = URL.parse(base)
     if (url === null) return []
     const label = origin ?? url.host

@@ -10,6 +10,7 @@ import type { Metrics } from '../metrics/metrics.ts'
 import type { Modules } from '../mirror/modules/modules.ts'
 import type { Delivery } from '../mirror/providers/archive-download.ts'
 import type { Providers } from '../mirror/providers/providers.ts'
+import type { UncompressedArchives } from '../mirror/providers/uncompressed-archives.ts'
 import type { Repositories } from '../mirror/repositories/repositories.ts'
 import type { Sources } from '../mirror/upstreams.ts'
 import type { View } from '../mirror/view.ts'
@@ -17,7 +18,12 @@ import type { RepositoryFiles } from '../operations/wanted/lacks-directory.ts'
 import { baseUrlOf } from './requests/base-url.ts'
 import { exchangeOf, type HttpEnv } from './requests/exchange.ts'
 import type { HotDocuments } from './responses/hot-documents.ts'
-import { MODULE_REGISTRY_BASE, NETWORK_MIRROR_BASE, PROVIDER_REGISTRY_BASE } from './responses/links.ts'
+import {
+  MODULE_REGISTRY_BASE,
+  NETWORK_MIRROR_BASE,
+  PROVIDER_REGISTRY_BASE,
+  UNCOMPRESSED_BASE,
+} from './responses/links.ts'
 import { addDefaultOrigin } from './routes/default-origin.ts'
 import { createExplainRoutes } from './routes/explain-routes.ts'
 import { createGitRoutes, GIT_BASE } from './routes/git-routes.ts'
@@ -33,6 +39,8 @@ import { createSignInRoutes, type SignInRouteParts } from './routes/sign-in-rout
 
 export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, Pick<ReleaseRouteParts, 'programKeys'> {
   readonly providers: Providers
+  /** Undefined without `archives.uncompressed`. */
+  readonly uncompressed?: UncompressedArchives | undefined
   readonly modules: Modules
   readonly sources: Sources
   /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
@@ -64,6 +72,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
       }),
   })
   app.route(NETWORK_MIRROR_BASE, createNetworkMirrorRoutes(parts))
+  if (parts.uncompressed) app.route(UNCOMPRESSED_BASE, createNetworkMirrorRoutes(parts, parts.uncompressed))
   app.route(PROVIDER_REGISTRY_BASE, createProviderRegistryRoutes(parts))
   app.route(MODULE_REGISTRY_BASE, createModuleRegistryRoutes(parts))
   if (parts.repositories !== undefined)
@@ -80,6 +89,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
     const base = baseUrlOf(context, parts.publicUrl)
     // Whatever this request came by: clients accept a network mirror only by https.
     base.protocol = 'https:'
+    if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_BASE)) throw uncompressedIsOff(base)
     throw routeNotFound(context.req.path, base)
   })
   app.onError((error, context) => {
@@ -92,6 +102,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
         delete exchange.error
         return redirectBrowser(context, parts, `browse/providers${address ?? ''}`)
       }
+      if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_BASE)) return sendError(context, parts, error)
       const kind = BASE_URL.test(context.req.path) ? 'base-url' : 'nothing-here'
       return sendPage(context, parts, { kind, baseUrl: error.fields.baseUrl })
     }
@@ -104,7 +115,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
 const PROVIDER_PAGE = /^\/providers((?:\/[^/]+){3})?\/?$/
 
 /** The paths of base URLs, complete and incomplete. */
-const BASE_URL = /^\/(?:providers|v1\/(?:providers|modules)(?:\/[^/]+)?)\/?$/
+const BASE_URL = /^\/(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)(?:\/[^/]+)?)\/?$/
 
 /** How each protocol's requests end, and the service that a `host` block must name for it. */
 const REGISTRY_QUESTIONS = [
@@ -122,5 +133,11 @@ function routeNotFound(path: string, root: URL): MirrorError {
       ? `network_mirror { url = "${baseUrl}" }`
       : `host "REGISTRY" { services = { "${registry.service}" = "${baseUrl}" } }, where REGISTRY is the host of the source addresses`
   const message = `nothing is served at this path; Terraform and OpenTofu reach this mirror with ${setting} (with the trailing slash)`
+  return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+}
+
+function uncompressedIsOff(root: URL): MirrorError {
+  const baseUrl = new URL(NETWORK_MIRROR_BASE.slice(1), root).href
+  const message = `this mirror does not serve uncompressed providers; set "archives.uncompressed: true" and restart it, or use ${baseUrl}`
   return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
 }

@@ -34,7 +34,7 @@ export async function assembleMirror(options: ServerOptions) {
   const resources = opened.move()
 
   async function closeCache(): Promise<void> {
-    await Promise.all([useCases.providers.close(), useCases.modules.idle()])
+    await Promise.all([useCases.providers.close(), useCases.uncompressed?.idle(), useCases.modules.idle()])
     await inventory.close()
     await usage.close()
   }
@@ -61,7 +61,11 @@ export async function assembleMirror(options: ServerOptions) {
     /** Loads the inventory and compares it with the records. Call it when clients are served. Never rejects. */
     async loadInventory(): Promise<void> {
       await Promise.all([usage.load(), inventory.start(itemRecords, shutdown)])
-      if (!shutdown.aborted) usage.retain((name) => inventory.has(name) || isRepositoryName(name))
+      if (shutdown.aborted) return
+      usage.retain((name) => inventory.has(name) || isRepositoryName(name))
+      await foundation.derived
+        .retain((original) => config.archives.uncompressed && foundation.holds.isUsed(original))
+        .catch((err) => foundation.log.warn({ err }, 'could not delete unused uncompressed copies'))
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await using _resources = resources

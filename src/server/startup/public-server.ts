@@ -53,6 +53,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     ...page,
     installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,
+    uncompressed: mirror.uncompressed,
     modules,
     sources: mirror.sources,
     everything: view,

@@ -50,6 +50,10 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const configure = await mirror.prepare(config)
   configure()
   await writeClientFiles(config)
+  if (config.clientConfigDir !== undefined && config.archives.uncompressed)
+    log.warn(
+      'the files in clientConfigDir do not use archives.uncompressed, which needs a network_mirror block and https',
+    )
   await operations.recover()
 
   const identity = opened.use(await openIdentity(options))

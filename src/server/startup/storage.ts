@@ -10,6 +10,7 @@ import { ItemRemoval } from '../cache/inventory/item-removal.ts'
 import { Usage } from '../cache/inventory/usage.ts'
 import { PinnedSets } from '../cache/pins/pinned-sets.ts'
 import { CountedWorkspaces } from '../cache/space/counted-workspaces.ts'
+import { DerivedBlobs } from '../cache/space/derived-blobs.ts'
 import { Evictor } from '../cache/space/evictor.ts'
 import { OrphanSweep } from '../cache/space/orphan-sweep.ts'
 import { Space } from '../cache/space/space.ts'
@@ -76,7 +77,7 @@ export type Storage = Awaited<ReturnType<typeof openStorage>>
  */
 export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
   const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
-  const { records } = dataDirectory
+  const { records, deleteQuarantined } = dataDirectory
   const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
   const inventory = new Inventory({
     journal: opened.use(await dataDirectory.openJournal('inventory')),
@@ -85,13 +86,24 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
   })
   const holds: BlobHolds = new BlobHolds({
     blobs: checked,
-    isReferenced: (digest) => !inventory.isComplete || inventory.needs(assertSha256(digest)),
+    isReferenced: (digest) =>
+      !inventory.isComplete || inventory.needs(assertSha256(digest)) || derived.includes(digest),
     async onDeleted(digest) {
-      for (const derived of [hashes, calls]) await derived.forget(assertSha256(digest))
+      for (const computed of [derived, hashes, calls]) await computed.forget(assertSha256(digest))
     },
     onReleased: () => space.ledger.poke(),
     log,
   })
+  const mayDelete = () => inventory.isComplete
+  const derived: DerivedBlobs = new DerivedBlobs({
+    records,
+    blobs: space.blobs,
+    holds,
+    mayDelete,
+    deleteQuarantined,
+    now,
+  })
+  await derived.load()
   const blobs = new HoldingBlobStore(checked, holds)
   const cachedProviders = new CachedProviders(records, inventory, log)
   const cachedModules = new CachedModules({ records, inventory, holds, log })
@@ -111,8 +123,20 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanSweep({ ...common, blobs })
   const evictor = new Evictor({ ...common, usage, pins, removal, orphans, shutdown })
-  space.ledger.evictBy((options) => evictor.evict(options))
-  return { blobs, holds, usage, inventory, cachedProviders, cachedModules, itemRecords, hashes, calls, removal }
+  space.ledger.evictBy((options) => evictor.evict(options), derived)
+  return {
+    blobs,
+    derived,
+    holds,
+    usage,
+    inventory,
+    cachedProviders,
+    cachedModules,
+    itemRecords,
+    hashes,
+    calls,
+    removal,
+  }
 }
 
 /**

@@ -12,6 +12,7 @@ import { ProviderLists } from '../mirror/providers/provider-lists.ts'
 import { Providers } from '../mirror/providers/providers.ts'
 import { ReleaseReplacement } from '../mirror/providers/release-replacement.ts'
 import { Releases } from '../mirror/providers/releases.ts'
+import { UncompressedArchives } from '../mirror/providers/uncompressed-archives.ts'
 import { VersionDetails } from '../mirror/providers/version-details.ts'
 import { SINGLE_MIRROR } from '../mirror/single-mirror.ts'
 import type { Kinds } from '../operations/kinds/kind.ts'
@@ -90,7 +91,11 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
   const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
   const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
   const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
-  return { providers, providerLists, releases, replacement, archives }
+  const maxArchiveBytes = () => config.archives.maxArchiveSize
+  const uncompressed = config.archives.uncompressed
+    ? new UncompressedArchives({ ...foundation, providers, maxArchiveBytes })
+    : undefined
+  return { providers, uncompressed, providerLists, releases, replacement, archives }
 }
 
 function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {

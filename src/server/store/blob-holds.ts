@@ -52,6 +52,11 @@ export class BlobHolds {
     return { [Symbol.asyncDispose]: () => this.#release(digest, hold) }
   }
 
+  /** True if `deleteIfUnused` would leave the blob. */
+  isUsed(digest: string): boolean {
+    return this.isHeld(digest) || this.#parts.isReferenced(digest)
+  }
+
   isHeld(digest: string): boolean {
     return this.#holds.has(digest)
   }

@@ -98,10 +98,14 @@ export async function isIntact(blobs: Pick<BlobStore, 'open'>, digest: string): 
 
 const PIECE_BYTES = 256 * 1024
 
-/** Reads a whole blob in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */
-export async function* blobBytes(blob: BlobReader): AsyncGenerator<Uint8Array, void, undefined> {
-  for (let position = 0; ; ) {
-    const piece = Buffer.allocUnsafe(PIECE_BYTES)
+/** Reads a blob, or a range of it, in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */
+export async function* blobBytes(
+  blob: BlobReader,
+  start = 0,
+  end = Infinity,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  for (let position = start; position < end; ) {
+    const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - position))
     const count = await blob.read(piece, position, piece.length)
     if (count === 0) return
     yield piece.subarray(0, count)

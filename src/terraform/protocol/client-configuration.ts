@@ -81,7 +81,7 @@ export function networkMirrorUrl(baseUrl: string): string {
 
 /** True for such a URL, which people take for that of the mirror itself; `baseUrl` ends with `/`. */
 export function isNetworkMirrorUrl(baseUrl: string): boolean {
-  return baseUrl.endsWith('/providers/')
+  return /\/providers(?:-uncompressed)?\/$/.test(baseUrl)
 }
 
 /**

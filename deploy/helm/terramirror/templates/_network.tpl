@@ -43,6 +43,7 @@
 {{- end }}
 {{- end }}
 - { type: PathPrefix, value: /providers/ }
+- { type: PathPrefix, value: /providers-uncompressed/ }
 - { type: PathPrefix, value: /v1/ }
 - { type: PathPrefix, value: /git/ }
 - { type: PathPrefix, value: /releases/ }

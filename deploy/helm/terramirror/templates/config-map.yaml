@@ -11,7 +11,7 @@ data:
   terraformrc: |
     provider_installation {
       network_mirror {
-        url = "https://localhost:{{ (.Values.config.listen).port | default 8443 | int }}/providers/"
+        url = "https://localhost:{{ (.Values.config.listen).port | default 8443 | int }}/providers{{ if eq (toString (.Values.config.archives).uncompressed) "true" }}-uncompressed{{ end }}/"
       }
     }
   {{- end }}

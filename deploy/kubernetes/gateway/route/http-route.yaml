@@ -12,6 +12,7 @@ spec:
         - path: { type: Exact, value: /registry.terraform.io/.well-known/terraform.json }
         - path: { type: Exact, value: /registry.opentofu.org/.well-known/terraform.json }
         - path: { type: PathPrefix, value: /providers/ }
+        - path: { type: PathPrefix, value: /providers-uncompressed/ }
         - path: { type: PathPrefix, value: /v1/ }
         - path: { type: PathPrefix, value: /git/ }
         - path: { type: PathPrefix, value: /releases/ }

@@ -27,8 +27,18 @@ export class CountedBlobStore implements BlobStore {
 
   /** Waits for a first reservation. `append` waits for more. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN` */
   async create(): Promise<IncomingBlob> {
+    return await this.#create(await this.#ledger.reserve())
+  }
+
+  /** Starts a blob of this size, if `SpaceLedger.reserveSpare` has room for it. @throws as `create` */
+  async createSpare(size: number): Promise<IncomingBlob | undefined> {
+    const reservation = await this.#ledger.reserveSpare(size)
+    return reservation && (await this.#create(reservation))
+  }
+
+  async #create(reservation: SpaceReservation): Promise<IncomingBlob> {
     using stack = new DisposableStack()
-    const reservation = stack.use(await this.#ledger.reserve())
+    stack.use(reservation)
     const incoming = await this.#inner.create()
     stack.move()
     return new CountedIncomingBlob(incoming, { reservation, stored: this.stored })

@@ -21,14 +21,24 @@ export interface OtherEvictions {
   readonly last: () => Promise<number>
 }
 
+/** Blobs that only use space that nothing else needs. */
+export interface SpareBlobs {
+  readonly bytes: number
+  /** Evicts one that is not being read, and returns its bytes, or 0. */
+  evict(options: { urgent: boolean }): Promise<number>
+}
+
 /** Where space can be freed, and in which order. Until the sources are set, nothing can be evicted. */
 export class EvictionSources {
   archives: Evict = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
   others: OtherEvictions | undefined
+  spare: SpareBlobs | undefined
 
   /** Evicts from the first source that has something to evict. */
   readonly evict: Evict = async (options) => {
-    const { others } = this
+    const { others, spare } = this
+    const freed = spare && (await spare.evict(options))
+    if (freed) return { freed, mayFreeMore: true, pinned: 0 }
     if (others === undefined) return await this.archives(options)
     const first = await others.first()
     if (first > 0) return { freed: first, mayFreeMore: true, pinned: 0 }

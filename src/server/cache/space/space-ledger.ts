@@ -1,10 +1,10 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../../base/errors.ts'
-import { type Evict, EvictionSources, type OtherEvictions } from './eviction-sources.ts'
+import { type Evict, EvictionSources, type OtherEvictions, type SpareBlobs } from './eviction-sources.ts'
 import { archiveLimits, excess, type SpaceLimits, type SpaceUse, waterMark } from './space-limits.ts'
 import { SpaceQueue, type SpaceRequest } from './space-queue.ts'
 import { noSpace, tooLarge, tooLargeForDisk } from './space-refusal.ts'
-import { type ReservationLedger, SpaceReservation, type Step } from './space-reservation.ts'
+import { inBlocks, type ReservationLedger, SpaceReservation, type Step } from './space-reservation.ts'
 
 export interface SpaceLedgerParts {
   readonly limits: SpaceLimits
@@ -77,8 +77,9 @@ export class SpaceLedger implements ReservationLedger {
     return this.#parts.diskFree()
   }
 
-  /** Sets the function that makes space. */
-  evictBy(evict: Evict): void {
+  /** Sets the function that makes space, and the blobs that go before all others. */
+  evictBy(evict: Evict, spare?: SpareBlobs): void {
+    this.#sources.spare = spare
     this.#sources.archives = evict
     this.poke()
   }
@@ -121,6 +122,19 @@ export class SpaceLedger implements ReservationLedger {
       reservation[Symbol.dispose]()
       throw error
     }
+  }
+
+  /** Reserves space only if that causes no eviction, and leaves as much again on the disk. @throws MirrorError `STORAGE_FAILED` */
+  async reserveSpare(size: number): Promise<SpaceReservation | undefined> {
+    const bytes = inBlocks(size)
+    const free = await this.diskFree()
+    if (this.limits.minFree !== undefined) this.#use = { ...this.#use, free }
+    const isKnown = this.#isKnown || this.limits.maxSize === undefined
+    if (!isKnown || this.#queue.size > 0 || free < 2 * bytes || this.#isHigh(bytes)) return undefined
+    const reservation = new SpaceReservation(this, this.#made++)
+    this.#open += 1
+    reservation.add(bytes)
+    return reservation
   }
 
   /** Serves waiting requests, or evicts in the background, if something has changed. */
@@ -199,8 +213,8 @@ export class SpaceLedger implements ReservationLedger {
     return excess(archiveLimits(this.limits), this.#use, bytes) <= 0
   }
 
-  #isHigh(): boolean {
-    return excess(waterMark(this.limits, 'high'), this.#use, 0) > 0
+  #isHigh(more = 0): boolean {
+    return excess(waterMark(this.limits, 'high'), this.#use, more) > 0
   }
 
   #grant(request: SpaceRequest): void {
@@ -282,10 +296,14 @@ export class SpaceLedger implements ReservationLedger {
     if (this.#trimming || !isKnown || !this.#isHigh()) return
     this.#trimming = true
     try {
+      // Spare blobs are never the reason to evict anything else, even while they are being read.
+      const { spare } = this.#sources
+      while (spare && this.#isHigh() && (await spare.evict({ urgent: false })) > 0) await this.#refresh()
+      if (spare && !this.#isHigh(-spare.bytes)) return
       // Stops for waiting requests. After them, it is called again.
       for (let freed = 1; freed > 0 && this.#queue.size === 0 && !shutdown.aborted; ) {
         await this.#refresh()
-        const bytes = excess(waterMark(this.limits, 'low'), this.#use, 0)
+        const bytes = excess(waterMark(this.limits, 'low'), this.#use, -(spare?.bytes ?? 0))
         if (bytes <= 0) return
         freed = (await this.#sources.evict({ urgent: false, bytes })).freed
       }

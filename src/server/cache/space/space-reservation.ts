@@ -95,6 +95,6 @@ export class SpaceReservation implements Disposable {
   }
 }
 
-function inBlocks(bytes: number): number {
+export function inBlocks(bytes: number): number {
   return Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES
 }

@@ -7,9 +7,9 @@ import type { Credentials } from '../../access/gate.ts'
 export const SESSION_COOKIE = 'terramirror-session'
 
 /** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
-const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
+const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers(?:-uncompressed)?|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
 /** No host, name or version begins with `~`. Git repositories may, but they have no links. */
-const LINK = /^(\/(?:providers|v1)\/[^?~]*\/)(~[^/?]*)\//
+const LINK = /^(\/(?:providers(?:-uncompressed)?|v1)\/[^?~]*\/)(~[^/?]*)\//
 
 /**
  * Reads the credentials of a request, and removes those in its path from `incoming.url`. From here on, no route, message or

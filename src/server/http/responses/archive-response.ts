@@ -1,7 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
 import type { CacheResult } from '../../mirror/call.ts'
-import type { ArrivingArchive } from '../../mirror/providers/archive-progress.ts'
 import type { ArchiveFacts } from '../../mirror/providers/archives.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
 import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
@@ -75,12 +74,12 @@ export async function sendArchive(
 }
 
 /**
- * Sends an archive while it is being downloaded. It has no ETag and no Accept-Ranges: if the bytes turn out wrong, the
+ * Sends an archive while it is being downloaded or derived. It has no ETag and no Accept-Ranges: if the bytes turn out wrong, the
  * client cannot complete them with a range of the right ones. Disposes of the archive.
  */
 export async function sendArrivingArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: CacheResult<ArrivingArchive>,
+  { value, outcome }: CacheResult<BodySource & { readonly size: number | undefined }>,
   mediaType?: string,
 ): Promise<Response> {
   await using archive = value

@@ -16,6 +16,8 @@ import type { ModulePointer } from '../../mirror/modules/module-archives.ts'
 
 /** Path of the network mirror's base URL. */
 export const NETWORK_MIRROR_BASE = '/providers/'
+/** The same protocol, with uncompressed archives where they are ready. */
+export const UNCOMPRESSED_BASE = '/providers-uncompressed/'
 /** Path of the module registry's base URLs, one below it for each origin. */
 export const MODULE_REGISTRY_BASE = '/v1/modules/'
 /** Path of the provider registry's base URLs, one below it for each origin. */
@@ -25,14 +27,21 @@ export const PROVIDER_REGISTRY_BASE = '/v1/providers/'
  * Where `VERSION.json` points for an archive: only unreserved characters and percent encoding,
  * because proxies and clients disagree about all others.
  * Version and platform have their own segments; the file name is for people and is never parsed.
+ * The link to an uncompressed copy also has the digest of its original, so that its bytes never change.
  */
 export function archiveLink(
   address: ProviderAddress,
   version: Version,
   platform: Platform,
   signed?: SignedLink,
+  copyOf?: string,
 ): string {
-  return [version, ...segmentOf(signed), ...archiveSegments(address, version, platform)]
+  return [
+    version,
+    ...segmentOf(signed),
+    ...(copyOf ? ['copies', copyOf] : []),
+    ...archiveSegments(address, version, platform),
+  ]
     .map(encodeURIComponent)
     .join('/')
 }

@@ -6,18 +6,19 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import { alsoWhile, type Call } from '../../mirror/call.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
+import type { UncompressedArchives } from '../../mirror/providers/uncompressed-archives.ts'
 import type { View } from '../../mirror/view.ts'
 import { signLink, viewOf } from '../requests/caller.ts'
 import { callOf } from '../requests/client-call.ts'
 import { acceptsOnlyH1, isOpenTofu, prefersOnlyZh } from '../requests/client-program.ts'
 import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
-import { type ProviderRouteParts, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
+import { type ProviderRouteParts, packageIdOf, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
 import { sendDocument } from '../responses/document-response.ts'
 import { isAbsence } from '../responses/error-response.ts'
 import type { HotDocuments } from '../responses/hot-documents.ts'
 import { archiveLink } from '../responses/links.ts'
 import { giveHeadStart } from './head-start.ts'
-import { answerPackageArchive } from './package-archive.ts'
+import { answerPackageArchive, answerUncompressedCopy } from './package-archive.ts'
 
 /** Clients do not say their platform. Most run on the first one, or on the same machine as the mirror. */
 const LIKELY_PLATFORMS = ['linux_amd64', process.arch === 'arm64' ? 'linux_arm64' : 'linux_amd64']
@@ -27,6 +28,7 @@ const RESERVE_MS = 500
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
 export function createNetworkMirrorRoutes(
   parts: ProviderRouteParts & { readonly documents: HotDocuments },
+  copies?: UncompressedArchives,
 ): Hono<HttpEnv> {
   const { providers, documents, instanceId } = parts
   const routes = new Hono<HttpEnv>()
@@ -53,17 +55,16 @@ export function createNetworkMirrorRoutes(
       if (acceptsOnlyH1(userAgent)) await ensureH1(providers, view, { address, version }, call)
       const result = await providers.listPackages(view, { address, version }, call)
       const signed = signLink(context, formatReleaseName({ address, version }))
-      const packages = result.value.map((listed) => ({
-        ...listed,
-        hashes: prefersOnlyZh(userAgent) ? withoutRedundantH1(listed.hashes) : listed.hashes,
-        url: archiveLink(address, version, listed.platform, signed),
-      }))
-      return sendDocument(
-        context,
-        { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) },
-        documents,
-        ['User-Agent'],
-      )
+      const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
+        const h1 = hashes.filter((hash) => hash.startsWith('h1:'))
+        const copyOf = h1.length > 0 && (await copies?.isReady(digest)) ? digest : undefined
+        const url = archiveLink(address, version, platform, signed, copyOf)
+        if (copyOf) return { platform, url, hashes: h1 }
+        return { platform, url, hashes: prefersOnlyZh(userAgent) ? withoutRedundantH1(hashes) : hashes }
+      })
+      const document = { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) }
+      // Copies come and go without a change of the release.
+      return sendDocument(context, document, copies ? undefined : documents, ['User-Agent'])
     } catch (error) {
       // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
       // an empty document sends it on to the next source.
@@ -75,8 +76,18 @@ export function createNetworkMirrorRoutes(
 
   routes.get('/:hostname/:namespace/:type/:version/:platform/:filename', async (context) => {
     accountForRoute(context)
-    return answerPackageArchive(context, parts)
+    const id = packageIdOf(context)
+    const response = await answerPackageArchive(context, parts, id)
+    if (copies && context.req.method === 'GET') void copies.prepare(viewOf(context, formatReleaseName(id)), id)
+    return response
   })
+
+  if (copies !== undefined) {
+    routes.get('/:hostname/:namespace/:type/:version/copies/:digest/:platform/:filename', (context) => {
+      accountForRoute(context)
+      return answerUncompressedCopy(context, copies, instanceId)
+    })
+  }
 
   return routes
 }

@@ -1,6 +1,8 @@
 import type { Context } from 'hono'
+import { parseSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatReleaseName, type PackageId } from '../../cache/item-name.ts'
 import { ArrivingArchive } from '../../mirror/providers/archive-progress.ts'
+import type { UncompressedArchives } from '../../mirror/providers/uncompressed-archives.ts'
 import { viewOf } from '../requests/caller.ts'
 import { callOf, waitInSilence } from '../requests/client-call.ts'
 import { isOpenTofu } from '../requests/client-program.ts'
@@ -28,4 +30,25 @@ export async function answerPackageArchive(
   const { value, ...result } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
   if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...result, value }, mediaType)
   return sendArchive(context, { ...result, value }, rules)
+}
+
+/** Serves GET and HEAD for the uncompressed copy of an archive. @throws MirrorError as `UncompressedArchives.open` */
+export async function answerUncompressedCopy(
+  context: Context<HttpEnv>,
+  copies: UncompressedArchives,
+  instanceId: string,
+): Promise<Response> {
+  const { incoming } = context.env
+  exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
+  const id = packageIdOf(context)
+  const view = viewOf(context, formatReleaseName(id))
+  const digest = parseSha256(context.req.param('digest') ?? '')
+  const call = callOf(context, instanceId)
+  const { value, outcome } = await waitInSilence(incoming, () => copies.open(view, id, digest, call))
+  const isStored = 'digest' in value
+  const rules = { trustsBareRanges: isStored }
+  if (context.req.method !== 'HEAD')
+    return isStored ? sendArchive(context, { value, outcome }, rules) : sendArrivingArchive(context, { value, outcome })
+  await value[Symbol.asyncDispose]()
+  return headArchive(context, { value: isStored ? value : { digest: '', size: undefined }, outcome }, rules)
 }

@@ -28,6 +28,7 @@ import type { VersionDetails } from './version-details.ts'
 /** One installable package of a version, as clients see it. */
 export interface ListedPackage {
   readonly platform: Platform
+  readonly digest: Sha256
   /** Always `zh:` first; then `h1:` where it is known. */
   readonly hashes: readonly PackageHash[]
 }
@@ -126,10 +127,10 @@ export class Providers {
         hasAllHashes = false
         hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
       }
-      packages.push({ platform: parsePlatform(name), hashes: hashesOf(published, computed) })
+      packages.push({ platform: parsePlatform(name), digest: published.digest, hashes: hashesOf(published, computed) })
     }
     for (const [name, { digest }] of isSealed ? [] : inferred) {
-      packages.push({ platform: parsePlatform(name), hashes: [zipHash(digest)] })
+      packages.push({ platform: parsePlatform(name), digest, hashes: [zipHash(digest)] })
     }
     const { isCurrent, ...rest } = result
     return within(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })

@@ -278,7 +278,7 @@ export class Verify implements JobKind<VerifyRequest> {
       if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
       job.signal.throwIfAborted()
       const digest = assertSha256(name)
-      if (inventory.needs(digest) || holds.isHeld(digest)) continue
+      if (holds.isUsed(digest)) continue
       if (now() - modifiedAt < ORPHAN_AGE_MS) continue
       if (repair) await holds.deleteIfUnused(digest)
       files += 1

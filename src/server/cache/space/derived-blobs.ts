@@ -1,0 +1,137 @@
+import { z } from 'zod'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
+import { isDigest } from '../../store/digest.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import type { CountedBlobStore } from './counted-blob-store.ts'
+import type { SpareBlobs } from './eviction-sources.ts'
+
+const DIRECTORY = 'derived'
+/** A blob gives way to another derived one after this time without use. Sooner, they could keep replacing each other. */
+const IDLE_MS = 3_600_000
+
+const DerivedRecord = z.object({ digest: z.string().refine(isDigest), size: z.number() })
+type Derived = z.infer<typeof DerivedRecord> & { usedAt: number }
+
+export interface DerivedBlobsParts {
+  readonly records: RecordStore
+  readonly blobs: CountedBlobStore
+  readonly holds: BlobHolds
+  /** False until it is known which blobs the cached items need. */
+  readonly mayDelete: () => boolean
+  readonly deleteQuarantined: (digest: string) => Promise<unknown>
+  readonly now: () => number
+}
+
+/**
+ * Blobs that can be rebuilt from an original blob, by the digest of that original. They take only spare space. They are
+ * not items, so nothing lists, exports or shares them. Methods throw MirrorError `STORAGE_*`.
+ */
+export class DerivedBlobs implements SpareBlobs {
+  readonly #parts: DerivedBlobsParts
+  readonly #known = new Map<string, Derived>()
+  readonly #writing = new Map<string, AbortController>()
+  readonly #turns = new SerialByKey()
+
+  constructor(parts: DerivedBlobsParts) {
+    this.#parts = parts
+  }
+
+  async load(): Promise<void> {
+    const { records, now } = this.#parts
+    for (const original of await records.children([DIRECTORY])) {
+      const record = DerivedRecord.safeParse(await records.get([DIRECTORY, original])).data
+      if (record !== undefined) this.#known.set(original, { ...record, usedAt: now() })
+    }
+  }
+
+  get bytes(): number {
+    return [...this.#known.values()].reduce((sum, { size }) => sum + size, 0)
+  }
+
+  /** True for the digest of a derived blob. */
+  includes(digest: string): boolean {
+    return [...this.#known.values()].some((derived) => derived.digest === digest)
+  }
+
+  async find(original: string): Promise<Readonly<Derived> | undefined> {
+    const derived = this.#known.get(original)
+    return derived && (await this.#parts.blobs.stat(derived.digest))?.size === derived.size ? derived : undefined
+  }
+
+  touch(original: string): void {
+    const derived = this.#known.get(original)
+    if (derived !== undefined) derived.usedAt = this.#parts.now()
+  }
+
+  /** False if there is no room, or if the space was needed or the original deleted meanwhile. Calls must not overlap. */
+  async store(original: string, size: number, bytes: AsyncIterable<Uint8Array>, stop: AbortSignal): Promise<boolean> {
+    const { now } = this.#parts
+    for (;;) {
+      const stored = await this.#write(original, size, bytes, stop)
+      if (stored !== 'no room') return stored
+      if ((await this.#evictOldest(now() - IDLE_MS)) === 0) return false
+    }
+  }
+
+  /** Deletes what was derived from a blob, or stops writing it. Returns the freed bytes. */
+  async forget(original: string): Promise<number> {
+    const { records, holds, deleteQuarantined } = this.#parts
+    this.#writing.get(original)?.abort()
+    using _turn = await this.#turns.lock(original)
+    const derived = this.#known.get(original)
+    if (derived === undefined) return 0
+    this.#known.delete(original)
+    const freed = await holds.deleteIfUnused(derived.digest, { despiteReaders: true })
+    await deleteQuarantined(derived.digest)
+    await records.delete([DIRECTORY, original])
+    return freed
+  }
+
+  /** Keeps only the blobs that still exist and whose originals are wanted. */
+  async retain(isWanted: (original: string) => boolean): Promise<void> {
+    for (const original of [...this.#known.keys()])
+      if (!isWanted(original) || (await this.find(original)) === undefined) await this.forget(original)
+  }
+
+  async evict({ urgent }: { urgent: boolean }): Promise<number> {
+    const freed = await this.#evictOldest(Number.POSITIVE_INFINITY)
+    if (freed > 0) return freed
+    const [unfinished] = this.#writing.keys()
+    // An unfinished blob frees a reservation, which the ledger counts itself.
+    if (unfinished !== undefined) return Math.max(1, await this.forget(unfinished))
+    if (urgent) this.#parts.holds.dropSlowClients((digest) => this.includes(digest))
+    return 0
+  }
+
+  async #evictOldest(usedBefore: number): Promise<number> {
+    const { holds, mayDelete } = this.#parts
+    for (const [original, { digest, usedAt }] of [...this.#known].sort(([, a], [, b]) => a.usedAt - b.usedAt)) {
+      const freed = mayDelete() && usedAt < usedBefore && !holds.isHeld(digest) ? await this.forget(original) : 0
+      if (freed > 0) return freed
+    }
+    return 0
+  }
+
+  async #write(original: string, size: number, bytes: AsyncIterable<Uint8Array>, stop: AbortSignal) {
+    const { records, blobs, holds, now } = this.#parts
+    using _turn = await this.#turns.lock(original)
+    const writing = new AbortController()
+    this.#writing.set(original, writing)
+    using _writing = { [Symbol.dispose]: () => void this.#writing.delete(original) }
+    if ((await blobs.stat(original)) === undefined) return false
+    await using incoming = await blobs.createSpare(size)
+    if (incoming === undefined) return 'no room'
+    for await (const piece of bytes) {
+      if (writing.signal.aborted || stop.aborted) return false
+      await incoming.append(piece)
+    }
+    const digest = incoming.digest()
+    await using _hold = await holds.hold(digest, 'recording')
+    // The record comes first, so that a crash leaves no blob that would outlive its original.
+    await records.put([DIRECTORY, original], { format: 1, digest, size })
+    this.#known.set(original, { digest, size, usedAt: now() })
+    await incoming.commit()
+    return true
+  }
+}

@@ -1,0 +1,212 @@
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { chmod, readdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
+import { sampleClients } from '../../../clients.ts'
+import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { blobFile, sha256 } from '../../../fixtures/cached-archive.ts'
+import { FullDisk } from '../../../fixtures/full-disk.ts'
+import { type MirrorOptions, prepareFolder, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { createMirrorWorkspace, HOST, hashesIn } from '../../../fixtures/mirror-workspace.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { networkMirrorConfig, CURRENT_PLATFORM as PLATFORM, type Workspace } from '../../../fixtures/terraform-cli.ts'
+import { makeZip } from '../../../terraform/verify/zip-fixture.ts'
+import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
+import { useEngine } from '../../fleet/fleet.suite.ts'
+
+const BASE = `/providers-uncompressed/${HOST}/acme/widget/`
+const run = promisify(execFile)
+const openFleet = useEngine('memory')
+let origin: TestOrigin
+
+beforeAll(async () => {
+  origin = await startOrigin()
+  const common = { provider: 'acme/widget', platforms: [PLATFORM] }
+  for (const [index, name] of ['docs/é', 'other', 'directory/'].entries()) {
+    const zip = await makeZip(
+      [
+        ['terraform-provider-widget', 'x'.repeat(2_000_000)],
+        [name, ''],
+      ],
+      { mode: 0o100750 },
+    )
+    await origin.publish({ ...common, version: `${index + 1}.0.0`, archive: () => zip })
+  }
+  await origin.publish({ ...common, version: '9.0.0', archiveBytes: 1_500_000 })
+})
+afterAll(() => origin[Symbol.asyncDispose]())
+
+async function start(archives = {}, options: Partial<MirrorOptions> = {}) {
+  const config = { ...options.config, archives: { uncompressed: true, ...archives } }
+  return await startMirror({ ...options, origin, config })
+}
+
+async function listed(mirror: TestMirror, version = '1.0.0', prefix = '') {
+  const { url, hashes } = (await mirror.ask(`${prefix}${BASE}${version}.json`)).json().archives[PLATFORM]
+  return { path: BASE + url, hashes: hashes as string[], isCopy: url.includes('/copies/') }
+}
+
+/** Downloads the original, waits until the mirror has decided about a copy, and returns what it lists then. */
+async function use(mirror: TestMirror, version = '1.0.0', prefix = '') {
+  mirror.clearLog()
+  expect((await mirror.ask((await listed(mirror, version, prefix)).path)).status).toBe(200)
+  await expect.poll(() => mirror.logText).toContain('uncompressed copy')
+  return await listed(mirror, version, prefix)
+}
+
+const digestAt = async (mirror: TestMirror, path: string) => sha256((await mirror.ask(path)).body)
+const purge = (mirror: TestMirror) => askAdmin(mirror, `/packages/${HOST}/acme/widget/1.0.0`, { method: 'DELETE' })
+const outcomeOf = async (mirror: TestMirror, version: string) =>
+  (await mirror.archive('acme/widget', version, PLATFORM)).headers['terramirror-cache']
+
+test.each(sampleClients())(
+  '$product installs the same files from a copy, if the lock file has its h1',
+  async ({ program }) => {
+    await using mirror = await start()
+    const options = { version: '1.0.0', runner: ['sh', '-c', 'shift; exec "$0" "$@"', program] }
+    const install = async (workspace: Workspace) => {
+      expect(await workspace.run(['init'])).toMatchObject({ code: 0 })
+      const files = await run('sh', ['-c', 'find .terraform -printf "%m %y %p\\n" -type f -exec cksum {} + | sort'], {
+        cwd: workspace.dir,
+      })
+      return { files: files.stdout, lockFile: await workspace.lockFile() }
+    }
+    const { hashes } = await use(mirror)
+    await using plain = await createMirrorWorkspace(mirror, options)
+    const expected = await install(plain)
+    const cliConfig = networkMirrorConfig(`${mirror.url}providers-uncompressed/`)
+    await using fast = await createMirrorWorkspace(mirror, { ...options, cliConfig, lockFile: expected.lockFile })
+    expect(await install(fast)).toEqual(expected)
+    await fast.reset()
+    expect(hashesIn((await install(fast)).lockFile)).toEqual(hashes)
+
+    const [zh] = (await mirror.version('acme/widget', '1.0.0')).json().archives[PLATFORM].hashes
+    await fast.reset()
+    await writeFile(join(fast.dir, '.terraform.lock.hcl'), expected.lockFile.replace(/h1:[^"]+/, zh))
+    expect((await fast.run(['init'])).output).toContain("doesn't match any of the checksums")
+  },
+)
+
+test('a link gives the same bytes after damage, after a purge and on a full disk', async () => {
+  const disk = new FullDisk('append')
+  await using mirror = await start({}, { wrapBlobs: (blobs) => disk.wrap(blobs) })
+  const { path, hashes } = await use(mirror)
+  expect(hashes).toEqual([expect.stringMatching(/^h1:/)])
+  const { body } = await mirror.ask(path)
+  const file = blobFile(mirror, sha256(body))
+  await chmod(file, 0o644)
+  await writeFile(file, Buffer.alloc(body.length))
+  expect((await mirror.ask(path, { headers: { range: 'bytes=5-99' } })).body).toEqual(body.subarray(5, 100))
+  await purge(mirror)
+  expect(existsSync(file)).toBe(false)
+  expect(await readdir(join(mirror.dataDir, 'quarantine'))).toEqual([])
+  for (const isFull of [true, false]) {
+    disk.full = isFull
+    expect((await mirror.ask(path, { method: 'HEAD' })).status).toBe(200)
+    expect(await Promise.all([1, 2, 3].map(() => digestAt(mirror, path)))).toEqual(Array(3).fill(sha256(body)))
+    expect(existsSync(file)).toBe(!isFull)
+  }
+  expect((await mirror.ask(path.replace(/[\da-f]{64}/, '0'.repeat(64)))).status).toBe(404)
+})
+
+test('a copy survives a restart and verify, is not exported, and goes when the setting is off', async () => {
+  await using mirror = await start({}, { now: () => Date.now() + 7_200_000 })
+  const { path } = await use(mirror)
+  const digest = await digestAt(mirror, path)
+  const { folder } = mirror
+  await prepareFolder({ origin, folder, config: { mode: 'sealed', archives: { uncompressed: true } } })
+  await mirror.restart()
+  const { json: job } = await askAdmin(mirror, '/verify', { method: 'POST', body: {} })
+  await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
+  expect(await mirror.metrics()).toContain('terramirror_scrub_orphan_blobs 0')
+  expect((await listed(mirror)).path).toBe(path)
+  const exported = await askAdmin(mirror, '/export')
+  expect([exported.headers['terramirror-items'], exported.text.includes(digest)]).toEqual(['1', false])
+  await rm(blobFile(mirror, digest))
+  expect((await listed(mirror)).isCopy).toBe(false)
+  expect(await digestAt(mirror, path)).toBe(digest)
+
+  await prepareFolder({ origin, folder })
+  await mirror.restart()
+  await expect.poll(() => existsSync(blobFile(mirror, digest))).toBe(false)
+  const off = await mirror.ask(`${BASE}index.json`)
+  expect([off.status, off.json().error]).toEqual([404, expect.stringContaining('archives.uncompressed: true')])
+})
+
+test('copies take only spare space, give way to each other when idle, and are evicted first', async () => {
+  let laterMs = 0
+  await using mirror = await start({ maxSize: '3MB' }, { now: () => Date.now() + laterMs })
+  const { path } = await use(mirror)
+  const digest = await digestAt(mirror, path)
+  expect((await use(mirror, '2.0.0')).isCopy).toBe(false)
+  laterMs = 7_200_000
+  expect((await use(mirror, '2.0.0')).isCopy).toBe(true)
+  expect(await outcomeOf(mirror, '9.0.0')).toBe('miss')
+  expect(await digestAt(mirror, path)).toBe(digest)
+  for (const version of ['1.0.0', '2.0.0', '9.0.0'])
+    expect([(await listed(mirror, version)).isCopy, await outcomeOf(mirror, version)]).toEqual([false, 'hit'])
+})
+
+test('a purge beside a derivation leaves no copy, and VERSION.json does not wait for either', async () => {
+  const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  const wrapBlobs = (blobs: BlobStore) => ({
+    ...new FullDisk('put').wrap(blobs),
+    async create() {
+      const incoming = await blobs.create()
+      const append = incoming.append.bind(incoming)
+      incoming.append = async (bytes) => {
+        if (incoming.size > 1_000_000) {
+          reached.resolve()
+          await resumed.promise
+        }
+        await append(bytes)
+      }
+      return incoming
+    },
+  })
+  await using mirror = await start({}, { wrapBlobs })
+  const original = await digestAt(mirror, (await listed(mirror)).path)
+  await reached.promise
+  expect((await listed(mirror)).isCopy).toBe(false)
+  const purging = purge(mirror)
+  await expect.poll(() => existsSync(blobFile(mirror, original))).toBe(false)
+  resumed.resolve()
+  await purging
+  await expect.poll(() => mirror.logText).toContain('skipped an uncompressed copy')
+  expect((await askAdmin(mirror, '/stats')).text).toContain('"reserved":0')
+})
+
+test('archives with directory entries or beyond maxArchiveSize get no copy', async () => {
+  await using mirror = await start()
+  expect((await use(mirror, '3.0.0')).isCopy).toBe(false)
+  const forTofu = await mirror.version('acme/widget', '3.0.0', { headers: { 'user-agent': 'OpenTofu/1.11.5' } })
+  expect(forTofu.json().archives[PLATFORM].hashes).toHaveLength(3)
+  await mirror.reload({ archives: { uncompressed: true, maxArchiveSize: '1MB' } })
+  expect((await use(mirror)).isCopy).toBe(false)
+})
+
+test('tokens, signed links and policies apply to copies', async () => {
+  const auth = { tokens: { red: tokenEntry('red', { inPath: true }) } }
+  await using mirror = await start({}, { config: { auth } })
+  const { path, isCopy } = await use(mirror, '1.0.0', `/t/${tokenOf('red')}`)
+  expect([isCopy, (await mirror.ask(path)).status]).toEqual([true, 200])
+  expect((await mirror.ask(path.replace(/~[^/]+\//, ''))).status).toBe(401)
+  expect((await mirror.ask(path.replace('1.0.0', '2.0.0'))).json().code).toBe('LINK_INVALID')
+  await mirror.reload({ auth, policy: { providers: { exclude: ['*/acme/widget'] } } })
+  expect((await mirror.ask(path)).status).toBe(404)
+  expect(mirror.logText).not.toContain(tokenOf('red'))
+})
+
+test('a copy stays out of the bucket, and another replica serves the same bytes at its link', async () => {
+  await using fleet = await openFleet()
+  await fleet.origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: [PLATFORM] })
+  const config = { archives: { uncompressed: true } }
+  const first = await fleet.start({ config })
+  const { path } = await use(first)
+  const digest = await digestAt(first, path)
+  expect(await digestAt(await fleet.start({ config }), path)).toBe(digest)
+  expect((await fleet.objects()).join()).not.toContain(digest)
+})
