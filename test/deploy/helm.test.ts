@@ -58,6 +58,11 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     expect(normalize(rendered)).toEqual(normalize(kustomized))
   })
 
+  it('gives the runner the URL of uncompressed providers if its sidecar serves them', () => {
+    const rendered = renderChart({ ...sidecar, config: { archives: { uncompressed: true } } })
+    expect(stringify(rendered)).toContain('https://localhost:8443/providers-uncompressed/')
+  })
+
   // A changed pod restarts at the next upgrade. Update the file only if that is intended.
   it('renders the same sidecar as released charts for the same values', async () => {
     const rendered = renderChart({ ...sidecar, image: { repository: 'terramirror', tag: 'any' } })

@@ -427,3 +427,21 @@ describe('space that was evicted for a request', () => {
     expect([...growing, young].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
   })
 })
+
+describe('spare space', () => {
+  it.each([{ maxSize: 100 * MB }, { minFree: 865 * MB }])('ends where eviction would begin: %o', async (limits) => {
+    const disk = new FakeDisk(limits)
+    expect(await disk.ledger.reserveSpare(90 * MB)).toBeDefined()
+    expect(await disk.ledger.reserveSpare(6 * MB)).toBeUndefined()
+    expect(disk.evictions).toEqual([])
+  })
+
+  it('causes no eviction in the background while its blobs are being read', async () => {
+    const disk = new FakeDisk({ maxSize: 100 * MB })
+    const evict = vi.fn(async () => NOTHING)
+    disk.ledger.evictBy(evict, { bytes: 5 * MB, evict: async () => 0 })
+    disk.store(98 * MB)
+    await settle()
+    expect(evict).not.toHaveBeenCalled()
+  })
+})
