@@ -68,11 +68,12 @@ describe('the h1 of an archive', () => {
     ['ten seconds have passed', () => vi.advanceTimersByTimeAsync(5_000)],
   ])('is not computed during a transfer, until %s', async (_, act) => {
     const fixture = Object.assign(await createHashes(), { isInUse: true })
+    using opened = vi.spyOn(MemoryBlobStore.prototype, 'localFile')
     vi.useFakeTimers()
     onTestFinished(() => void vi.useRealTimers())
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await vi.advanceTimersByTimeAsync(5_000)
-    expect(fixture.hashed).toBe(0)
+    expect(opened).not.toHaveBeenCalled()
     await act(fixture)
     await vi.advanceTimersByTimeAsync(100)
     vi.useRealTimers()
