@@ -153,6 +153,11 @@ export function createSections(directory: string) {
       versions: time(0, 30 * DAY)
         .prefault('5m')
         .describe('Version lists.'),
+      releases: time(0, 30 * DAY)
+        .prefault('24h')
+        .describe(
+          'The checksums and signature of a cached provider version, which show whether it was [released again](operations.md#a-version-that-was-released-again). If you set `versions`, its value is the default.',
+        ),
       discovery: time(0, 30 * DAY)
         .prefault('1h')
         .describe('Service discovery documents.'),
