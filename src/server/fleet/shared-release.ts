@@ -131,5 +131,6 @@ function joinReleases(base: Release, other: Release): Release {
 }
 
 function strengthOf(published: ReleasePackage | undefined): number {
-  return ['stated-checksum', 'unsigned-checksums', 'signed-checksums'].indexOf(published?.authentication.rule ?? '')
+  const rules = ['stated-checksum', 'unsigned-checksums', 'signed-checksums']
+  return rules.indexOf(published?.authentication.rule ?? '') - (published?.derived ? 0.5 : 0)
 }

@@ -4,6 +4,8 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** How long cached documents may be used, and how long the origin may take. Times in milliseconds. */
 export interface Freshness extends RevalidationTimes {
+  /** The checksums of a complete, frozen release are not fetched again. Default: they are, at every check. */
+  readonly releasesForMs?: number
   /** A 404 of the origin is remembered. */
   readonly notFoundForMs: number
   /** The longest that one refresh may take. Clients do not wait as long; the next ones find its response. */

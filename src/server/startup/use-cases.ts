@@ -116,6 +116,7 @@ function listsParts(
       const maxMs = isInHouse ? IN_HOUSE_FRESH_MS : Number.POSITIVE_INFINITY
       return {
         freshForMs: Math.min(maxMs, config.freshness.versions),
+        releasesForMs: Math.min(maxMs, config.freshness.releases),
         notFoundForMs: Math.min(maxMs, config.freshness.notFound),
         graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : (staleAfterMs?.() ?? GRACE_MS),
         backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),

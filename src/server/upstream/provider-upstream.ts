@@ -26,6 +26,8 @@ export interface ReleaseQuery {
   readonly platforms: readonly Platform[]
   /** Also request, in a second round, the platforms that SHA256SUMS names beyond `platforms`. */
   readonly extend: boolean
+  /** Files of this release that the caller has already. They take the place of those that a document names. */
+  readonly stored?: { readonly sums: Uint8Array | undefined; readonly signature: Uint8Array | undefined } | undefined
   /**
    * From when this fires, one platform with its checksums is enough: those without a response are then reported as `failed`
    * (`UPSTREAM_TIMEOUT`).

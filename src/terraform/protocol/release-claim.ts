@@ -43,6 +43,8 @@ export interface PublishedPlatform {
   readonly document: JsonObject
   /** Final URL of the document, after redirects. May carry a secret query. */
   readonly documentUrl: string
+  /** Set if a mirror derived the document from that of another platform. */
+  readonly derived?: true | undefined
 }
 
 /** The origin's response for one platform. */

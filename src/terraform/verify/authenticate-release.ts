@@ -203,13 +203,12 @@ function authenticatePlatform(
     const message = `two digests of ${filename}: ${upstreamUrl} says ${digest}, but the download metadata says ${shasum}; ask the publisher which one is right`
     return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected: digest, actual: shasum, upstreamUrl })
   }
-  const contradicting = statedHashes.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest))
-  return {
-    published,
-    digest,
-    authentication: { ...basis, digest },
-    statedHashes: contradicting ? [] : statedHashes,
-  }
+  return { published, digest, authentication: { ...basis, digest }, statedHashes: hashesFor(digest, statedHashes) }
+}
+
+/** The unsigned hashes that an origin states, or none if they contradict the verified digest. */
+export function hashesFor(digest: Sha256, stated: readonly PackageHash[]): readonly PackageHash[] {
+  return stated.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest)) ? [] : stated
 }
 
 function unansweredPlatforms(

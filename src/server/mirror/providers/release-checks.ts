@@ -5,14 +5,12 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { type Flight, SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
-import type { Freshness } from '../freshness.ts'
 import type { OriginWork } from '../patience.ts'
 import { waitFor } from '../patience.ts'
 import { isEmpty, type KnownRelease, knownRelease, problemsOf } from './known-release.ts'
@@ -35,6 +33,8 @@ export interface ReleaseCheck extends AcceptedRelease {
   readonly failure?: MirrorError
   /** When the origin last confirmed what is known. Milliseconds since 1970. */
   readonly confirmedAt: number
+  /** When the origin's checksums were fetched and matched the record. Undefined after a failure or a change. */
+  readonly comparedAt?: number
 }
 
 /** What is kept in memory of the last check with the origin. */
@@ -46,7 +46,6 @@ export interface RememberedCheck {
 }
 
 export interface ReleaseChecksParts extends ReleaseFetchParts {
-  readonly freshness: Reloadable<Freshness>
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ClientWork
   readonly fleet: FleetReleases
@@ -123,13 +122,21 @@ export class ReleaseChecks {
     const running = this.#running.get(formatReleaseName(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
     const { release } = await this.#parts.cachedProviders.find(id)
-    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
+    const recorded = release?.platforms[formatPlatform(id.platform)]
+    if (release && recorded && !recorded.derived) return knownRelease(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
       const cached = await this.#parts.cachedProviders.find(id)
       const { listed, offered } = await fetchPackage(id, { cached, hops, abandoned }, this.#parts)
       const problem = problemsOf(offered, id).get(formatPlatform(id.platform))
+      // Only the other documents show whether the fault is that of one platform or of the whole release.
+      if (recorded && offered.absent.length + offered.refused.length > 0)
+        return await this.ask(id, { call: { ...call, leaving: abandoned }, documents: 'all' }).done
       if (problem !== undefined) throw problem
       const accepted = await this.#recorder.accept(id.address, listed, offered)
+      // Replacing a derived document is not a check of the release.
+      const last = recorded && !accepted.changed && !accepted.unsaved ? this.find(id) : undefined
+      if (last !== undefined)
+        return this.#remember(id, { ...last, known: knownRelease(accepted.known.release, last.known) })
       return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
     }
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, leaving)
@@ -141,7 +148,7 @@ export class ReleaseChecks {
     return (await waitFor(done, deadline.signal, awaited(id))).known
   }
 
-  /** Fetches the documents that the first response did not need, soon, while no client waits for them. */
+  /** Fetches the documents that the first response did not need and that cannot be derived, soon, while no client waits for them. */
   #fetchOthers(id: ReleaseId, hops: readonly string[]): void {
     const { shutdown, log } = this.#parts
     const { hostname } = id.address
@@ -185,19 +192,26 @@ export class ReleaseChecks {
   /** What the origin says now, authenticated and recorded. */
   async #fetch(id: ReleaseId, question: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
     const cached = await this.#parts.cachedProviders.find(id)
-    const fetched = await fetchRelease(id, { ...question, cached }, this.#parts)
+    const comparedAt = this.find(id)?.comparedAt ?? 0
+    const fetched = await fetchRelease(id, { ...question, cached, comparedAt }, this.#parts)
     // An abandoned response may lack parts that the origin would have given.
     question.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
       // The response confirms a record that may have been purged since.
       if ((await this.#parts.cachedProviders.find(id)).release === undefined) return await this.#fetch(id, question)
       const at = this.#parts.now()
-      return this.#remember(id, { known: knownRelease(fetched.unchanged), at, confirmedAt: at })
+      return this.#remember(id, {
+        known: knownRelease(fetched.unchanged),
+        at,
+        confirmedAt: at,
+        comparedAt: fetched.comparedAt,
+      })
     }
     const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
     const isPartial = fetched.offered.unanswered.some(({ isDeferred }) => isDeferred)
     if (isPartial && !accepted.known.release.complete) this.#fetchOthers(id, question.hops)
-    return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
+    const matches = accepted.changed?.adopted !== false && !accepted.unsaved && fetched.offered.packages.length > 0
+    return this.#remember(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
   }
 
   #remember(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {

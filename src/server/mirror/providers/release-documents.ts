@@ -7,7 +7,7 @@ import type { ListedVersion } from '../../../terraform/protocol/provider-version
 import type { PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { ProviderUpstream } from '../../upstream/provider-upstream.ts'
+import type { ProviderUpstream, ReleaseQuery } from '../../upstream/provider-upstream.ts'
 
 /** If the origin publishes a release while it is being fetched, all of it is fetched again, up to this many times. */
 const MAX_ATTEMPTS = 3
@@ -77,18 +77,24 @@ const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/
 
 /**
  * Fetches the documents of `platforms`. The release is authenticated as if the origin had not responded for `deferred`.
- * Documents, SHA256SUMS and signature belong together: if they seem to come from two releases, all are fetched again.
+ * Documents, SHA256SUMS and signature belong together: if they seem to come from two releases, all are fetched again,
+ * unless the checksums are `stored` ones.
  */
 export async function fetchDocuments(
   { upstream, address, listed, patience, deadline, signal, hops, authenticate }: DocumentsRequest,
   platforms: readonly Platform[],
-  { extend = false, deferred = [] }: { extend?: boolean; deferred?: readonly Platform[] } = {},
+  {
+    extend = false,
+    deferred = [],
+    stored,
+  }: Partial<Pick<ReleaseQuery, 'extend' | 'stored'>> & { deferred?: readonly Platform[] } = {},
 ): Promise<AuthenticatedRelease> {
   const { spelling } = listed
   const later = deferred.map((platform) => deferredClaim({ address, version: listed.version, platform }))
   for (let attempt = 1; ; attempt++) {
-    const claim = await upstream.release({ address, spelling, platforms, extend, patience }, { signal, hops })
+    const claim = await upstream.release({ address, spelling, platforms, extend, stored, patience }, { signal, hops })
     const authenticated = await authenticate({ ...claim, platforms: [...claim.platforms, ...later] })
+    if (stored !== undefined) return authenticated
     const hasTimeForMore = deadline.remainingMs() > RESERVE_MS && !signal.aborted
     if (!authenticated.mayBeMixed || attempt === MAX_ATTEMPTS || !hasTimeForMore) return authenticated
     await sleep(PAUSE_MS * attempt)

@@ -1,5 +1,5 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
-import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramAt, type Program } from '../../../terraform/protocol/programs.ts'
@@ -12,27 +12,32 @@ import {
 } from '../../../terraform/verify/authenticate-release.ts'
 import { bindClaim } from '../../../terraform/verify/program-keys.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { Freshness } from '../freshness.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { FreshnessFor } from '../freshness.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 import type { ProviderLists } from './provider-lists.ts'
 import type { CachedVersion } from './provider-records.ts'
+import { deriveDocuments } from './release-derivation.ts'
 import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform } from './release-documents.ts'
 import { isSameEvidence } from './release-growth.ts'
-import type { Release } from './release-record.ts'
+import { checksumsOf, type Release } from './release-record.ts'
 
 /** After that, clients get the platforms whose documents have arrived, and those that their checksums name. */
 export const PATIENCE_MS = 6_500
 /** The documents of more platforms than this are not all fetched before the first response. */
 const MAX_PLATFORMS_AT_ONCE = 4
+/** A list of this age counts as fresh even if lists are not cached. */
+const JUST_FETCHED_MS = 1_000
 
 export interface ReleaseFetchParts {
   readonly cachedProviders: CachedProviders
-  readonly lists: Pick<ProviderLists, 'getVersion'>
+  readonly lists: Pick<ProviderLists, 'getVersion' | 'remembered'>
+  readonly blobs: BlobStore
   readonly upstreamFor: UpstreamFor
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
   readonly programKeys: (program: Program) => SigningKey
-  readonly freshness: Reloadable<Pick<Freshness, 'refreshForMs'>>
+  readonly freshness: FreshnessFor
   readonly shutdown: AbortSignal
   readonly now: () => number
 }
@@ -51,19 +56,19 @@ export interface ReleaseQuestion {
 
 /** What the origin says about a version: nothing new, or authenticated documents that are not accepted yet. */
 type FetchedRelease =
-  | { readonly unchanged: Release }
+  | { readonly unchanged: Release; readonly comparedAt: number }
   | { readonly unchanged?: undefined; readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }
 
 /**
  * Fetches one version from its origin: its entry in the list, then documents of its platforms with SHA256SUMS and signature,
  * and authenticates them. Writes nothing. One document is often enough, because SHA256SUMS has the digests of all platforms:
  * origins limit the rate of requests, and some have dozens of platforms. A complete and frozen release can only have grown, so
- * one document also shows whether it has.
+ * one document also shows whether it has. For `releasesForMs` after `comparedAt`, the version list alone is enough.
  * @throws MirrorError `NOT_CACHED` if sealed; `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
  */
 export async function fetchRelease(
   id: ReleaseId,
-  { cached, documents, ...question }: ReleaseQuestion & { readonly cached: CachedVersion },
+  { cached, comparedAt, documents, ...question }: ReleaseQuestion & { cached: CachedVersion; comparedAt: number },
   parts: ReleaseFetchParts,
 ): Promise<FetchedRelease> {
   const patienceMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
@@ -75,17 +80,19 @@ export async function fetchRelease(
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
+    if (await isListEnough(request, comparedAt, parts)) return { unchanged: probe.release, comparedAt }
     const response = await fetchDocuments(request, [probe.platform])
-    if (confirms(response, probe.release)) return { unchanged: probe.release }
+    if (confirms(response, probe.release)) return { unchanged: probe.release, comparedAt: parts.now() }
   } else if (documents === 'needed' && platforms.length > MAX_PLATFORMS_AT_ONCE) {
     const offered = await fetchAnyDocument(request, platforms)
-    if (offered !== undefined) return { listed, offered }
+    if (offered !== undefined) return { listed, offered: cached.release ? offered : deriveDocuments(offered) }
   }
   return { listed, offered: await fetchDocuments(request, platforms, { extend: true }) }
 }
 
 /**
- * Fetches the document of one platform, with SHA256SUMS and signature, and authenticates them. Writes nothing.
+ * Fetches the document of one platform, and authenticates it with the stored SHA256SUMS and signature. These are fetched again
+ * only if they do not fit, for example because the release has new files or a new key. Writes nothing.
  * @throws MirrorError as `fetchRelease`
  */
 export async function fetchPackage(
@@ -96,6 +103,14 @@ export async function fetchPackage(
   const request = await openRequest(id, { ...question, patienceMs: PATIENCE_MS }, parts)
   const { listed } = request
   const others = unionOfPlatforms(listed.platforms, cached.release).filter((other) => !isSamePlatform(other, platform))
+  const [sample] = Object.values(cached.release?.platforms ?? {})
+  const { sums, signature } = sample ? checksumsOf(sample) : {}
+  const stored = {
+    sums: sums && (await parts.blobs.read(sums)),
+    signature: signature && (await parts.blobs.read(signature)),
+  }
+  const offered = await fetchDocuments(request, [platform], { deferred: others, stored })
+  if (offered.refused.length === 0) return { listed, offered }
   return { listed, offered: await fetchDocuments(request, [platform], { deferred: others }) }
 }
 
@@ -139,6 +154,14 @@ function findProbe(
   if (listed.platforms.some((platform) => release.platforms[formatPlatform(platform)] === undefined)) return undefined
   const name = [...archives.keys(), ...Object.keys(release.platforms)].find((known) => known in release.platforms)
   return name === undefined ? undefined : { release, platform: parsePlatform(name) }
+}
+
+/** Only a fresh list that names platforms shows that the origin is up, and that a release has not grown. */
+async function isListEnough({ address, listed }: DocumentsRequest, comparedAt: number, parts: ReleaseFetchParts) {
+  const { freshForMs, releasesForMs = 0 } = parts.freshness(address.hostname)
+  if (listed.platforms.length === 0 || !isYoung(parts.now() - comparedAt, releasesForMs)) return false
+  const { found, failure } = await parts.lists.remembered(address)
+  return failure === undefined && isYoung(parts.now() - (found?.at ?? 0), Math.max(freshForMs, JUST_FETCHED_MS))
 }
 
 function confirms({ packages }: AuthenticatedRelease, { platforms }: Release): boolean {

@@ -81,6 +81,11 @@ export function createRelease(candidate: Candidate): ReleaseWithEvidence {
     const name = formatPlatform(each.published.platform)
     platforms[name] = keepSignature(createPackage(each, evidence), grown?.platforms[name])
   }
+  // The origin's response for one platform overrules a derived document. A fault of the whole release does not.
+  for (const { platform } of offered.packages.length > 0 ? [...offered.absent, ...offered.refused] : []) {
+    const name = formatPlatform(platform)
+    if (platforms[name]?.derived && !cached.archives.has(name)) delete platforms[name]
+  }
   const files = new Map(grown?.files.map(({ filename, digest }) => [filename, digest]))
   for (const [filename, digest] of offeredFiles(offered)) files.set(filename, digest)
   const release: Release = {
@@ -165,6 +170,7 @@ function createPackage(offered: AuthenticatedPackage, evidence: Map<Sha256, Uint
     authentication,
     document,
     documentUrl: published.documentUrl,
+    ...(published.derived && { derived: true }),
     ...(signingKeysBlob === undefined ? {} : { signingKeys: signingKeysBlob }),
     ...(packagesBlob === undefined ? {} : { packages: packagesBlob }),
   }

@@ -43,6 +43,8 @@ const releasePackage = z.object({
   /** The download document as given, without `signing_keys` and `packages`, which are blobs. */
   document: jsonObject,
   documentUrl: z.string(),
+  /** Set while `document` is derived from the one at `documentUrl`. The digest is verified, but `archiveUrl` is a prediction. */
+  derived: z.literal(true).exactOptional(),
   /** Blob: `signing_keys` of the document as JSON text; undefined if it had none. */
   signingKeys: sha256.optional(),
   /**

@@ -1,6 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Flight } from '../../../base/concurrency/single-flight.ts'
-import { isNotFound } from '../../../base/errors.ts'
+import { isMirrorError, isNotFound } from '../../../base/errors.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -10,7 +10,7 @@ import type { AuthenticatedRelease } from '../../../terraform/verify/authenticat
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
-import { type FreshnessFor, whileYoung } from '../freshness.ts'
+import { whileYoung } from '../freshness.ts'
 import { slowOrigin, waitFor } from '../patience.ts'
 import { notCached, type Sources } from '../upstreams.ts'
 import { isEmpty, type KnownRelease, knownRelease, platformNotFound } from './known-release.ts'
@@ -24,7 +24,6 @@ import { type AcceptedRelease, type Adoption, ReleaseRecorder, type ReleaseRecor
 
 export interface ReleasesParts extends ReleaseFetchParts, ReleaseRecorderParts {
   readonly sources: Sources
-  readonly freshness: FreshnessFor
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ClientWork
   readonly fleet: FleetReleases
@@ -105,8 +104,7 @@ export class Releases {
   async getPackage(id: PackageId, call: Call): Promise<CacheResult<PublishedPackage>> {
     const name = formatPlatform(id.platform)
     const result = await this.get(id, call)
-    const isInferred = result.value.inferred.has(name)
-    const { release, problems } = isInferred ? await this.#checks.getDocument(id, call) : result.value
+    const { release, problems } = await this.#withDocument(id, result, call)
     const published = release.platforms[name]
     if (published !== undefined) return { ...result, value: { release, published } }
     const remembered = problems.get(name)
@@ -117,6 +115,20 @@ export class Releases {
     if (problem !== undefined) throw problem
     if (this.#parts.sources.isSealed(id.address.hostname)) throw notCached(formatPackageName(id))
     throw platformNotFound(id, name)
+  }
+
+  /** Fetches the origin's own document of a package, if there is none yet. A derived one is used if the origin is slow or down. */
+  async #withDocument(id: PackageId, { value, reason }: CacheResult<KnownRelease>, call: Call): Promise<KnownRelease> {
+    const { sources, cachedProviders, freshness } = this.#parts
+    const name = formatPlatform(id.platform)
+    if (value.inferred.has(name)) return await this.#checks.getDocument(id, call)
+    if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
+    const { release, archives } = await cachedProviders.find(id)
+    if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
+    const fetching = this.#checks
+      .getDocument(id, call)
+      .catch((error: unknown) => (isMirrorError(error) ? value : Promise.reject(error)))
+    return (await settledWithin(fetching, freshness().graceMs)) ? await fetching : value
   }
 
   /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */

@@ -153,9 +153,12 @@ class ReleaseFetch implements Disposable {
   }
 
   #requestChecksums({ sumsUrl, signatureUrl }: ChecksumsUrls): ChecksumsRequests {
-    const whole = this.#fetchFile(sumsUrl, 'checksums', MAX_SUMS_BYTES)
+    const { sums, signature } = this.#query.stored ?? {}
+    const whole = this.#fetchFile(sumsUrl, 'checksums', MAX_SUMS_BYTES, sums)
     const signed =
-      signatureUrl === undefined ? undefined : this.#fetchFile(signatureUrl, 'checksums signature', MAX_SIGNATURE_BYTES)
+      signatureUrl === undefined
+        ? undefined
+        : this.#fetchFile(signatureUrl, 'checksums signature', MAX_SIGNATURE_BYTES, signature)
     return { sumsUrl, signatureUrl, whole, signed }
   }
 
@@ -191,7 +194,8 @@ class ReleaseFetch implements Disposable {
     await this.askAll(named, { guessed: true })
   }
 
-  async #fetchFile(url: string, what: string, maxBytes: number): Promise<Buffer | MirrorError> {
+  async #fetchFile(url: string, what: string, maxBytes: number, stored?: Uint8Array): Promise<Buffer | MirrorError> {
+    if (stored !== undefined) return Buffer.from(stored)
     const { client, request } = this.#origin
     try {
       const response = await client.fetchDocument({

@@ -72,8 +72,9 @@ function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Fa
   if (check.failure !== undefined) {
     if (failure === undefined) facts.push(factOf({ about: 'origin' }, check.failure, check.at))
   } else {
-    const text = `The origin was last checked for this version ${ago(check.at, now())}.`
-    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(check.at).toISOString() })
+    const at = check.comparedAt ?? check.at
+    const text = `The origin was last checked for this version ${ago(at, now())}.`
+    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(at).toISOString() })
   }
   if (check.changed?.adopted === false) facts.push(explainChange(check.changed.files, check.at))
   for (const [name, problem] of check.known.problems) facts.push(factOf(aboutPart('platform', name), problem, check.at))

@@ -73,7 +73,7 @@ export function claimOf({ release, evidence }: ExportedRelease, cached: Release 
       const unsigned = { signatureUrl: undefined, signature: undefined }
       checksums.set(pair, { sumsUrl, sums: find(evidence, sums), ...(signed ?? unsigned) })
     }
-    platforms.push({ ...published, checksums: [...checksums.keys()].indexOf(pair) })
+    platforms.push({ ...published, derived: platform.derived, checksums: [...checksums.keys()].indexOf(pair) })
   }
   return { platforms, checksums: [...checksums.values()] }
 }

@@ -1,0 +1,151 @@
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { type LocalMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
+import type { Publication } from '../../../fixtures/origin/release.ts'
+import { askDownload, fetchPackage } from '../../../fixtures/registry-client.ts'
+import { TestClock } from '../../../fixtures/test-clock.ts'
+
+const MINUTE = 60_000
+const DAY = 24 * 60 * MINUTE
+const version = '1.0.0'
+const MAC = 'darwin_arm64'
+const platforms = ['darwin_amd64', MAC, 'linux_386', 'linux_amd64', 'linux_arm64', 'windows_amd64']
+const SAME_BYTES = { files: { 'terraform-provider-widget': Buffer.from('same') } }
+const config = { upstream: { retries: 0 } }
+
+const clock = new TestClock()
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let mirror: LocalMirror
+let provider: string
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  mirror = opened.use(await startMirror({ origin, config, now: clock.now }))
+})
+beforeEach(() => {
+  origin.reset()
+  mirror.clearLog()
+  provider = origin.unusedProvider()
+})
+afterAll(() => opened.disposeAsync())
+
+const publish = (more: Partial<Publication> = {}) => origin.publish({ provider, version, platforms, ...more })
+const archives = async () => (await mirror.version(provider, version)).json().archives
+const refresh = async () =>
+  (await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: `${HOST}/${provider}`, version } })).text
+
+/** Requests for the list, documents, SHA256SUMS, the signature and archives. */
+const counts = () =>
+  ['versions', 'download', 'sums', 'signature', 'archive'].map((kind) => origin.count(`${kind} ${provider}`))
+
+async function init(platform = 'linux_amd64'): Promise<void> {
+  await mirror.index(provider)
+  await archives()
+  expect((await mirror.archive(provider, version, platform)).status).toBe(200)
+}
+
+async function cached(more: Partial<Publication> = {}) {
+  const release = await publish(more)
+  await init()
+  return release
+}
+
+test('a release costs five requests, each other platform two, and an expired list one', async () => {
+  await cached()
+  expect(counts()).toEqual([1, 1, 1, 1, 1])
+  await Promise.all(platforms.flatMap((each) => [init(each), fetchPackage(mirror, provider, version, each)]))
+  expect(counts()).toEqual([1, 6, 1, 1, 6])
+  clock.advance(6 * MINUTE)
+  await init()
+  await fetchPackage(mirror, provider, version, MAC)
+  expect(counts()).toEqual([2, 6, 1, 1, 6])
+})
+
+test('other platforms keep their hashes and install while the registry is down, even after a restart', async () => {
+  const release = await cached({ packages: true })
+  origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { status: 500 })
+  await mirror.restart()
+  expect((await archives())[MAC].hashes).toEqual([expect.stringMatching(/^zh:/), release.package(MAC).h1])
+  const { document, sums, signature, archive } = await fetchPackage(mirror, provider, version, MAC)
+  const links = { download_url: '', shasums_url: '', shasums_signature_url: '' }
+  expect({ ...document, ...links }).toEqual({ ...release.document(MAC), ...links })
+  expect([sums.body, signature.body, archive.body]).toEqual([
+    release.sums,
+    release.signature,
+    await release.package(MAC).bytes(),
+  ])
+})
+
+test('all documents are fetched if each archive has a signed URL of its own', async () => {
+  await cached({ document: (given) => ({ ...given, download_url: `${given.download_url}?sig=${given.shasum}` }) })
+  await expect.poll(() => origin.count(`download ${provider}`)).toBe(7)
+})
+
+test.each([
+  ['is missing', 404],
+  ['contradicts SHA256SUMS', 502],
+])('a platform whose own document %s is not served', async (_, status) => {
+  await cached({ document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given) })
+  if (status === 404) origin.fault({ kind: 'download', platform: MAC }, { status })
+  expect((await askDownload(mirror, provider, version, MAC)).status).toBe(status)
+  expect(Object.keys(await archives()).sort()).toEqual(platforms.filter((name) => name !== MAC))
+})
+
+test('another platform installs after the key was rotated', async () => {
+  await cached(SAME_BYTES)
+  const { signature } = await publish({ ...SAME_BYTES, key: await createOriginKey() })
+  expect((await fetchPackage(mirror, provider, version, MAC)).signature.body).toEqual(signature)
+})
+
+test('a withdrawn version keeps the metadata of all platforms', async () => {
+  await cached()
+  origin.withdraw(provider, version)
+  expect((await askDownload(mirror, provider, version, MAC)).status).toBe(200)
+  expect(Object.keys(await archives())).toHaveLength(6)
+})
+
+test('a new platform appears with the next list', async () => {
+  await cached(SAME_BYTES)
+  await publish({ ...SAME_BYTES, platforms: [...platforms, 'linux_arm'] })
+  clock.advance(6 * MINUTE)
+  await expect.poll(archives).toHaveProperty('linux_arm')
+})
+
+test('refresh does not report derived platforms as new', async () => {
+  await cached()
+  expect(JSON.parse(await refresh())).toMatchObject({ outcome: 'unchanged', added: [] })
+})
+
+test.each<[string, () => unknown]>([
+  ['by refresh', refresh],
+  ['when another platform is requested', () => askDownload(mirror, provider, version, MAC)],
+  ['after a restart', () => mirror.restart()],
+  [
+    'after a day, even if it was used in between',
+    async () => {
+      clock.advance(DAY / 2)
+      await init()
+      clock.advance(DAY / 2)
+    },
+  ],
+  [
+    'after freshness.versions, if that is set',
+    async () => {
+      await mirror.reload({ ...config, freshness: { versions: '5m' } })
+      clock.advance(5 * MINUTE)
+    },
+  ],
+])('a republished release is reported %s', async (_, act) => {
+  await mirror.reload(config)
+  await cached()
+  const before = (await archives())[MAC]
+  await publish()
+  await act()
+  await init()
+  await expect.poll(() => mirror.logText).toContain('RELEASE_CHANGED')
+  expect((await archives())[MAC]).toEqual(before)
+})
