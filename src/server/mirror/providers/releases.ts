@@ -125,10 +125,11 @@ export class Releases {
     if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
     const { release, archives } = await cachedProviders.find(id)
     if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
-    const fetching = this.#checks
-      .getDocument(id, call)
-      .catch((error: unknown) => (isMirrorError(error) ? value : Promise.reject(error)))
-    return (await settledWithin(fetching, freshness().graceMs)) ? await fetching : value
+    const fetching = this.#checks.getDocument(id, call)
+    if (await settledWithin(fetching, freshness().graceMs))
+      return await fetching.catch((error: unknown) => (isMirrorError(error) ? value : Promise.reject(error)))
+    // One document that hangs is not an outage.
+    return (await this.#checks.isResponding(id, call)) ? await fetching : value
   }
 
   /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */

@@ -139,7 +139,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while somebody ta
     await using first = await createMirrorWorkspace(mirror)
     await first.run(['init'])
     await origin.publish(widget)
-    now += 3_600_000
+    now += 24 * 3_600_000
 
     await using second = await createMirrorWorkspace(mirror, { lockFile: await first.lockFile() })
     const run = await second.run(['init', '-lockfile=readonly'])

@@ -48,11 +48,12 @@ describe.concurrent('with nothing cached, an origin that hangs is 504 before a c
 })
 
 describe.concurrent('a version with many platforms', () => {
-  test('is answered from one document and its sums; the others come a few at a time, and no archive does', async ({
+  test('is answered from one document and its sums; those that cannot be derived come a few at a time, and no archive does', async ({
     expect,
   }) => {
     await using origin = await startOrigin()
-    await origin.publish({ provider: 'acme/broad', version: '1.0.0', platforms: PLATFORMS })
+    const document = (each: Record<string, unknown>) => ({ ...each, download_url: `${each.download_url}?sig=1` })
+    await origin.publish({ provider: 'acme/broad', version: '1.0.0', platforms: PLATFORMS, document })
     await using mirror = await startMirror({ origin })
     await mirror.index('acme/broad')
     origin.fault({ kind: ['download', 'sums', 'signature'] }, { delayMs: 1_000 })

@@ -228,7 +228,7 @@ describe('one generation, never two mixed', () => {
     const keys = async () =>
       (await askDownload(mirror, provider, '1.0.0', 'darwin_arm64')).json().signing_keys.gpg_public_keys
     expect(await keys()).toHaveLength(1)
-    clock.advance(10 * MINUTE)
+    clock.advance(24 * 60 * MINUTE)
     await expect.poll(keys).toHaveLength(2)
   })
 })

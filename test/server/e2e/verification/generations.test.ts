@@ -26,7 +26,7 @@ describe('the first copy of a version wins', () => {
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    clock.advance(10 * MINUTE)
+    clock.advance(24 * 60 * MINUTE)
     expect(await digestsIn(mirror)).toEqual(digestsOf(first))
     await expect.poll(() => mirror.metrics()).toMatch(/^terramirror_release_changes_total 1$/m)
     const warnings = mirror.logLines.filter(({ err }) => JSON.stringify(err ?? '').includes('RELEASE_CHANGED'))

@@ -80,9 +80,11 @@ test('other platforms keep their hashes and install while the registry is down, 
   ])
 })
 
-test('all documents are fetched if each archive has a signed URL of its own', async () => {
-  await cached({ document: (given) => ({ ...given, download_url: `${given.download_url}?sig=${given.shasum}` }) })
-  await expect.poll(() => origin.count(`download ${provider}`)).toBe(7)
+test('another platform has its metadata while the registry hangs', async () => {
+  await cached()
+  const outage = Promise.withResolvers<void>()
+  origin.fault({ kind: 'download' }, { until: outage.promise })
+  expect((await askDownload(mirror, provider, version, MAC).finally(outage.resolve)).status).toBe(200)
 })
 
 test.each([
