@@ -2,6 +2,7 @@ import { setImmediate as yieldToOthers } from 'node:timers/promises'
 import type { PinRequest, PinSet } from '../../admin-api/changes.ts'
 import type { Fixed } from '../../admin-api/common.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { withPauses } from '../../base/concurrency/pause.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { namesHost } from '../../terraform/protocol/item-address.ts'
@@ -108,7 +109,7 @@ export class Pins {
 
   async #lockedItems(texts: readonly string[]): Promise<string[]> {
     const items: string[] = []
-    for (const [index, text] of texts.entries()) {
+    for await (const [index, text] of withPauses(texts.entries())) {
       const locked = await this.#parts.readLockFile(text, `lockFiles[${index}]`)
       items.push(...locked.map(({ address, version }) => `${formatProviderAddress(address)} ${version}`))
     }

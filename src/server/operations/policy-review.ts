@@ -1,5 +1,6 @@
 import type { Explanation, Fact } from '../../admin-api/explain.ts'
 import type { HiddenItem } from '../../admin-api/policy.ts'
+import { withPauses } from '../../base/concurrency/pause.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
   assertItemVersion,
@@ -86,7 +87,7 @@ export class PolicyReview {
       if (item > after && at >= (requested.get(item) ?? since)) requested.set(item, at)
     }
     const items: HiddenItem[] = []
-    for (const [item, at] of [...requested].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    for await (const [item, at] of withPauses([...requested].sort(([a], [b]) => (a < b ? -1 : 1)))) {
       const objections = await judge(filter, item)
       if (objections.length === 0) continue
       if (items.length === limit) return { items, next: items.at(-1)?.item }

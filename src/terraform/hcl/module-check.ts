@@ -1,13 +1,14 @@
 import { isUtf8 } from 'node:buffer'
 import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
+import { pause } from '../../base/concurrency/pause.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
 import { kindOfFile } from './file-names.ts'
 import { checkReferences, isOutside, MODULE, type ModuleText, toPattern, valuesIn } from './file-references.ts'
 import { type Expression, type HclBody, isKind } from './hcl-body.ts'
 import { readModule } from './module-needs.ts'
-import { type Problem, pause, startReading } from './needs.ts'
+import { type Problem, startReading } from './needs.ts'
 import { filesInMemory, parentOf, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */

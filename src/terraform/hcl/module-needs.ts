@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { pause } from '../../base/concurrency/pause.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
@@ -17,7 +18,6 @@ import {
   originAt,
   orReport,
   orUnknown,
-  pause,
   type Reading,
   readSeparately,
 } from './needs.ts'

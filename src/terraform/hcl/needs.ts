@@ -1,4 +1,3 @@
-import { setImmediate } from 'node:timers/promises'
 import type { Client } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { evaluate, type Scope } from './evaluation.ts'
@@ -102,16 +101,6 @@ export function readSeparately(reading: Reading): Reading {
 
 const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init through this mirror before you export.'
 const MAX_VISITS = 20_000
-const BUSY_MS = 10
-let pausedAt = 0
-
-/** Lets other work run, if reading has kept the process busy for a while. @throws the reason of the signal */
-export async function pause({ signal }: Pick<Reading, 'signal'>): Promise<void> {
-  signal?.throwIfAborted()
-  if (performance.now() - pausedAt < BUSY_MS) return
-  await setImmediate()
-  pausedAt = performance.now()
-}
 
 /** Counts a call. False if the root has made too many, which is reported once. */
 export function mayVisit({ visits, needs }: Reading, origin: Origin): boolean {

@@ -1,3 +1,4 @@
+import { pause } from '../../base/concurrency/pause.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { ModuleMerge } from './configuration.ts'
 import { MODULE_SCHEMA, readDeclarations } from './configuration-file.ts'
@@ -7,7 +8,7 @@ import type { HclBlock } from './hcl-body.ts'
 import type { JsonSchema } from './json-syntax.ts'
 import { addDeclared, type Caller, type Follow, readCall, readModule } from './module-needs.ts'
 import { moduleScope } from './module-scope.ts'
-import { pause, type Reading } from './needs.ts'
+import type { Reading } from './needs.ts'
 import { type Directory, joinPath } from './source-tree.ts'
 import { asObject } from './value.ts'
 

@@ -3,7 +3,12 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import type { DescribedModule } from '../../../terraform/protocol/module-registry.ts'
 import type { ListedModuleVersion, ModuleVersions } from '../../../terraform/protocol/module-versions.ts'
-import { comparePrecedence, sortByVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  comparePrecedence,
+  findTies,
+  sortByVersion,
+  type Version,
+} from '../../../terraform/protocol/versions/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { moduleVersion } from '../../cache/stored-record.ts'
 import type { CacheResult, Call } from '../call.ts'
@@ -100,7 +105,7 @@ export class ModuleLists {
 
   /** See `ModuleRecord.tieOrder`. Does not query the origin. */
   async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
-    const tied = (await this.#lastListed(address)).filter((other) => comparePrecedence(other, version) === 0)
+    const tied = findTies(await this.#lastListed(address), version)
     return tied.length > 1 ? tied : undefined
   }
 

@@ -67,6 +67,8 @@ export class VersionResearch {
   readonly #parts: VersionResearchParts
   readonly #flights = new SingleFlight<MirrorError | undefined>()
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
+  /** The dates in each list. Jobs look up thousands of versions in the same list. */
+  readonly #stated = new WeakMap<OriginList['versions'], Map<Version, number | undefined>>()
 
   constructor(parts: VersionResearchParts) {
     this.#parts = parts
@@ -160,7 +162,8 @@ export class VersionResearch {
     const { history, kinds } = this.#parts
     const { found } = await forAddress(kinds, item).rememberedList()
     const listed = found !== undefined && 'list' in found ? found.list.versions : []
-    const stated = new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
+    const stated = this.#stated.get(listed) ?? new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
+    this.#stated.set(listed, stated)
     const { appeared = {}, published } = await history.get(formatItemAddress(item))
     const publishedAt = (version: Version) => {
       const [current, first] = [stated.get(version), published[version]]

@@ -1,4 +1,5 @@
 import { each } from '../../../base/concurrency/each.ts'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { ClientWork } from '../../mirror/client-work.ts'
 import type { Journal } from '../../store/journal.ts'
@@ -71,7 +72,7 @@ export class JobRun implements JobContext {
   }
 
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(items, { atOnce: AT_ONCE, signal: this.signal, before: () => this.#turn() }, work)
+    return each(withPauses(items), { atOnce: AT_ONCE, signal: this.signal, before: () => this.#turn() }, work)
   }
 
   /** Writes an entry in the background. If that fails, the run stops. */

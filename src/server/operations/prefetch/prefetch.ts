@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { isNotFound } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import {
@@ -88,7 +89,7 @@ export class Prefetch {
     const { source, inventory, prefetched } = this.#parts
     const listed = await source.versions(item)
     const wanted = new Map<string, { id: ItemVersion; from: UsedItem }>()
-    for (const from of used)
+    for await (const from of withPauses(used))
       for (const id of likelyUpgrades(from.id, listed)) wanted.set(formatItemName(id), { id, from })
     for (const [name, { id, from }] of wanted) {
       // An operator may purge the version in use while this check waits.

@@ -1,3 +1,4 @@
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { compareVersions, coreOf } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
@@ -36,7 +37,8 @@ export async function reviewExport(
   const check = new GapCheck(parts, index(exported.available), limit)
   const findings: Finding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, limit)))
-  const newest = listChanges(index(exported.items.map(({ name }) => name)), index(exported.earlier))
+  const changes = listChanges(index(exported.items.map(({ name }) => name)), index(exported.earlier))
+  const newest = await Array.fromAsync(withPauses(changes))
   for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.
     findings.push(...(await check.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))

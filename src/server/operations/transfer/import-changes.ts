@@ -1,3 +1,4 @@
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { findKind } from '../../../terraform/protocol/item-address.ts'
 import { comparePrecedence, coreOf, type Version } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
@@ -20,7 +21,7 @@ export async function compareChoices(
   check: GapCheck,
 ): Promise<Finding[]> {
   const findings: Finding[] = []
-  for (const [index, to] of after.entries()) {
+  for await (const [index, to] of withPauses(after.entries())) {
     if (before.size === 0 || before.has(to)) continue
     const lower = after.slice(0, index)
     const from = [...new Set([before, beforeGaps].flatMap((known) => lower.findLast((each) => known.has(each)) ?? []))]
@@ -68,8 +69,10 @@ export async function compareRefs(
 export function explainShadowed(name: string, before: AvailableVersions, after: AvailableVersions): string[] {
   const [address = '', version, platform] = name.split(' ') as [string, Version, string?]
   if (platform === undefined || before.platformsOf(address, [version]).has(platform)) return []
-  const newer = before.versionsOf(address).filter((each) => comparePrecedence(each, version) > 0)
-  const newest = newer.findLast((each) => coreOf(each)[0] === coreOf(version)[0]) ?? newer.at(-1)
+  const versions = before.versionsOf(address)
+  const major = `${coreOf(version)[0]}.`
+  const likely = [versions.findLast((each) => each.startsWith(major)), versions.at(-1)]
+  const newest = likely.find((each) => each !== undefined && comparePrecedence(each, version) > 0)
   if (newest === undefined || after.platformsOf(address, [newest]).has(platform)) return []
   return [`${address} ${newest} lacks ${platform}, so roots may need a lock file to get ${version}`]
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
@@ -78,7 +79,9 @@ export class ImportReview {
       const { names, available: before } = await this.#listBefore()
       const imported = items.filter(isHere).map(({ item }) => item)
       const available = new AvailableVersions([...names, ...imported], this.#parts.clientView())
-      const changes = imported.flatMap((name) => explainShadowed(name, before, available))
+      const changes = (
+        await Array.fromAsync(withPauses(imported), (name) => explainShadowed(name, before, available))
+      ).flat()
       return joinReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')

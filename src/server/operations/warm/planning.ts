@@ -1,5 +1,6 @@
 import type { PlannedItem } from '../../../admin-api/warm.ts'
 import { each } from '../../../base/concurrency/each.ts'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -81,7 +82,7 @@ export class Planning implements WarmWork {
   }
 
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(items, { atOnce: AT_ONCE, signal: this.signal }, work)
+    return each(withPauses(items), { atOnce: AT_ONCE, signal: this.signal }, work)
   }
 
   refuse(item: string, refusal: Refusal): void {

@@ -1,7 +1,9 @@
+import { LRUCache } from 'lru-cache'
 import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
+import { once } from '../../../base/once.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { findTies, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
   findExactVersion,
@@ -20,8 +22,11 @@ import type { WarmWork } from './warm-work.ts'
 
 /** How long a slow origin gets before its last list is used. */
 const SLOW_MS = 5_000
+/** How long a job reuses a list. After that, it notices a changed policy or the end of an outage. */
+const REUSE_MS = 30_000
 
 type Work = Pick<WarmWork, 'signal' | 'coverage'>
+type Listed = CacheResult<readonly Version[]>
 
 export interface VersionChoiceParts {
   readonly providers: Pick<Providers, 'listVersions'>
@@ -34,7 +39,7 @@ export interface VersionChoiceParts {
 }
 
 /** Lists the versions that a view shows. */
-type ListVersions = (view: View, listedSince?: number) => Promise<CacheResult<readonly Version[]>>
+type ListVersions = (view: View, listedSince?: number) => Promise<Listed>
 
 /**
  * Chooses the versions of one job as a client of this mirror would. A version that the global policy hides is chosen
@@ -43,6 +48,7 @@ type ListVersions = (view: View, listedSince?: number) => Promise<CacheResult<re
 export class VersionChoice {
   readonly #parts: VersionChoiceParts
   readonly #startedAt: number
+  readonly #lists = new LRUCache<string, Promise<Listed>>({ max: 500, ttl: REUSE_MS, noUpdateTTL: true })
 
   constructor(parts: VersionChoiceParts) {
     this.#parts = parts
@@ -73,36 +79,61 @@ export class VersionChoice {
     choose: typeof newestMatching,
     { signal, coverage }: Work,
   ): Promise<Version> {
-    let listed = await list(this.#parts.view)
-    const isSettled = findExactVersion(wanted.constraint) && choose(listed.value, wanted.constraint)
+    const exact = findExactVersion(wanted.constraint)
+    const candidatesIn = ({ value }: Listed) => (exact === undefined ? value : findTies(value, exact))
+    let listed = await this.#reuse(name, () => list(this.#parts.view))
+    let candidates = candidatesIn(listed)
+    const isSettled = exact !== undefined && choose(candidates, wanted.constraint) !== undefined
     // Even a fresh list can lack the release that the operator wants to export.
     if (!isSettled && listed.outcome !== 'miss') {
-      const listAgain = async (): Promise<void> => {
-        listed = await list(this.#parts.view, this.#startedAt)
-        if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
-      }
-      await waitForOrigin(listAgain, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() => signal.throwIfAborted())
+      listed = await this.#reuse(`${name} again`, () => this.#listAgain(list, listed, signal))
+      candidates = candidatesIn(listed)
       if (isOutage(listed.reason)) coverage.addOutdated(`${name} ${wanted.text}`, listed.reason)
     }
-    const versions = listed.value
-    const chosen = choose(versions, wanted.constraint)
-    if (chosen !== undefined) return choose(await this.#listForClients(list), wanted.constraint) ?? chosen
+    const chosen = choose(candidates, wanted.constraint)
+    if (chosen !== undefined) {
+      if (isSettled && candidates.length === 1) return chosen
+      const visible = await this.#reuse(`${name} for clients${isSettled ? '' : ' again'}`, () =>
+        this.#listForClients(list),
+      )
+      return choose(candidatesIn(visible), wanted.constraint) ?? chosen
+    }
     // Only the origin knows whether such a version exists.
     if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCached(`${name} ${wanted.text}`)
-    const newest = choose(versions, ANY_VERSION) ?? versions.at(-1)
+    const newest = choose(listed.value, ANY_VERSION) ?? listed.value.at(-1)
     const condition = wanted.text === LATEST.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
     const message = `${name} has no version ${condition}${newest === undefined ? '' : `; the newest is ${newest}`}`
     throw new MirrorError('VERSION_NOT_FOUND', message, { address: name, version: wanted.text })
   }
 
+  /** Listing sorts and checks every version, so the items of one address share a list. A failure is not kept. */
+  #reuse(key: string, list: () => Promise<Listed>): Promise<Listed> {
+    return once(this.#lists, key, list).catch((error: unknown) => {
+      this.#lists.delete(key)
+      throw error
+    })
+  }
+
+  /** A list from after the start of the job, if the origin responds in time. */
+  async #listAgain(list: ListVersions, earlier: Listed, signal: AbortSignal): Promise<Listed> {
+    let listed = earlier
+    const attempt = async (): Promise<void> => {
+      listed = await list(this.#parts.view, this.#startedAt)
+      if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
+    }
+    await waitForOrigin(attempt, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() => signal.throwIfAborted())
+    return listed
+  }
+
   /** Empty if no policy is enforced, or if it hides everything. */
-  async #listForClients(list: ListVersions): Promise<readonly Version[]> {
+  async #listForClients(list: ListVersions): Promise<Listed> {
+    const none: Listed = { value: [], outcome: 'negative' }
     const view = this.#parts.clientView?.()
-    if (!view?.filter?.isEnforced) return []
+    if (!view?.filter?.isEnforced) return none
     try {
-      return (await list(view)).value
+      return await list(view)
     } catch (error) {
-      if (isNotFound(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return []
+      if (isNotFound(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return none
       throw error
     }
   }

@@ -1,4 +1,5 @@
 import type { PlannedItem } from '../../../admin-api/warm.ts'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
@@ -96,7 +97,7 @@ export class Warm {
     await this.#walk(wanted, planning)
     const items: PlannedItem[] = []
     const { plan } = planning
-    for (const planned of plan.items) {
+    for await (const planned of withPauses(plan.items)) {
       const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'
       const reason = isAvailable ? await this.#parts.findHiding?.(planned.item, { asksOrigin: false }) : undefined
       items.push(reason === undefined ? planned : { ...planned, reason })

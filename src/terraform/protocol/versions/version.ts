@@ -86,6 +86,12 @@ export function comparePrecedence(a: Version, b: Version): number {
   return compareKeys(sortKey(a), sortKey(b))
 }
 
+/** The versions with the same precedence as `version`. Parses only those that start like it, because lists can be long. */
+export function findTies(versions: readonly Version[], version: Version): Version[] {
+  const start = coreOf(version).slice(0, 3).join('.')
+  return versions.filter((other) => other.startsWith(start) && comparePrecedence(other, version) === 0)
+}
+
 /** The numbers before the pre-release and the build metadata. */
 export function coreOf(version: Version): bigint[] {
   return (version.split(/[-+]/, 1)[0] ?? '').split('.').map(BigInt)

@@ -1,0 +1,55 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { createWarm, planned, warmed } from './warm-fixture.ts'
+
+const VERSIONS = Array.from({ length: 20 }, (_, minor) => `1.${minor}.0`)
+
+async function withVersions() {
+  const parts = createWarm()
+  for (const version of VERSIONS) {
+    await parts.providersUpstream.publish('acme/widget', version)
+    parts.modulesUpstream.publish('acme/net/aws', version, { 'main.tf': '' })
+  }
+  return parts
+}
+
+test.each([
+  ['providers', '=', 'acme/widget', 1],
+  ['providers', '~>', 'acme/widget', 2],
+  ['modules', '=', 'acme/net/aws', 1],
+  ['modules', '~>', 'acme/net/aws', 2],
+] as const)('%s of one address with %s share their version list', async (kind, operator, source, lists) => {
+  const parts = await withVersions()
+  await planned(parts, { [kind]: [{ source, version: 'latest' }] })
+  const list = vi.spyOn(parts[kind], 'listVersions')
+  const { plan } = await planned(parts, {
+    [kind]: VERSIONS.map((each) => ({ source, version: `${operator} ${each}` })),
+  })
+  expect(plan.items.map(({ item }) => item.split(' ')[1]).sort()).toEqual(VERSIONS.toSorted())
+  expect(list).toHaveBeenCalledTimes(lists)
+})
+
+/** A clock that only work advances. It starts ahead of the real one, and never goes back. */
+let busyMs = 1e9
+
+test.each([
+  ['a job', warmed],
+  ['a dry run', planned],
+])('%s lets requests in, although it finds everything in memory', async (_, run) => {
+  const parts = await withVersions()
+  const request = { providers: VERSIONS.map((version) => ({ source: 'acme/widget', version })), platforms: ['*'] }
+  await warmed(parts, request)
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => busyMs)
+  onTestFinished(() => clock.mockRestore())
+  const listPackages = parts.providers.listPackages.bind(parts.providers)
+  const inOneTurn: number[] = []
+  let count = 0
+  vi.spyOn(parts.providers, 'listPackages').mockImplementation((...args) => {
+    busyMs += 50
+    inOneTurn.push(++count)
+    setImmediate(() => (count = 0))
+    return listPackages(...args)
+  })
+  await run(parts, request)
+  expect(inOneTurn).toHaveLength(VERSIONS.length)
+  expect(Math.max(...inOneTurn)).toBeLessThan(10)
+})
