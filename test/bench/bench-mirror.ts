@@ -110,3 +110,29 @@ export async function waitForH1(url: string, caFile: string): Promise<string> {
   }
   throw new Error('the mirror has not computed the h1 within a minute')
 }
+
+/** The environment that a mirror needs for `loopDelay`. */
+export const LOOP_DELAY_ENV = { NODE_OPTIONS: `--import=${new URL('./loop-delay.ts', import.meta.url)}` }
+
+/** The longest block since the last call, in ms. */
+export async function loopDelay({ service }: BenchMirror): Promise<number> {
+  const told = service.line(/^loop delay ([\d.]+) ms$/m)
+  service.child.kill('SIGUSR2')
+  const [, ms] = await told
+  return Number(ms)
+}
+
+/** The number on the setup page of a mirror without TLS. NaN until the inventory is complete. */
+export async function countPackages({ url }: BenchMirror): Promise<number> {
+  const page = await (await fetch(url, { headers: { accept: 'text/html' } })).text()
+  return Number(/([\d,]+) packages? cached/.exec(page)?.[1]?.replaceAll(',', ''))
+}
+
+/** @throws Error after five minutes */
+export async function until(condition: () => Promise<boolean>, stepMs = 20): Promise<void> {
+  const limit = performance.now() + 300_000
+  while (!(await condition())) {
+    if (performance.now() > limit) throw new Error(`still false after five minutes: ${condition}`)
+    await sleep(stepMs)
+  }
+}

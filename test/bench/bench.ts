@@ -9,11 +9,13 @@ import { measureClients } from './clients.ts'
 import { measureCold } from './cold.ts'
 import { measureDocuments, measureToken } from './documents.ts'
 import { measureGit } from './git.ts'
+import { measureGrowth } from './growth.ts'
 import { measureH1 } from './h1.ts'
 import { measureInit } from './init.ts'
 import { measureManyRoots } from './many-roots.ts'
 import { measureMemory } from './memory.ts'
 import { measureMorning } from './morning.ts'
+import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
 import {
   describeMachine,
   formatFigures,
@@ -42,6 +44,8 @@ const DOCS = new URL('../../docs/', import.meta.url)
 
 const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stage: Stage) => Promise<Section> }>> = {
   init: { tools: ['terraform', 'terragrunt'], measure: measureInit },
+  plain: { tools: ['terraform', 'tofu'], measure: measurePlainInit },
+  requests: { tools: ['terraform', 'tofu'], measure: measureOriginRequests },
   roots: { tools: ['terraform', 'terragrunt'], measure: measureManyRoots },
   documents: { tools: ['wrk', 'taskset'], measure: measureDocuments },
   archives: { tools: ['taskset'], measure: measureArchives },
@@ -53,6 +57,7 @@ const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stag
   seed: { tools: ['openssl'], measure: measureSeed },
   memory: { tools: [], measure: measureMemory },
   stock: { tools: [], measure: measureStock },
+  growth: { tools: [], measure: measureGrowth },
   token: { tools: ['wrk', 'taskset'], measure: measureToken },
   clients: { tools: [], measure: measureClients },
   morning: { tools: ['taskset'], measure: measureMorning },

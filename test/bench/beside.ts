@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { ARCHIVE, publishArchive } from './archives.ts'
 import { curlArguments, download, loadDocument } from './load.ts'
 import { spreadOf } from './rounds.ts'
-import { below, type Section, told } from './row.ts'
+import { below, quantity, type Section, told } from './row.ts'
 import { CLIENT_CPU, SERVER_CPU } from './service.ts'
 import type { Stage } from './stage.ts'
 import { pathOf } from './tools.ts'
@@ -39,7 +39,7 @@ export async function measureBeside(stage: Stage): Promise<Section> {
     method: METHOD,
     rows: [
       below(`\`VERSION.json\`, p99, during ${DOWNLOADS} downloads`, 10, 'ms', spreadOf(beside)),
-      told('`VERSION.json`, p99, without downloads', `${spreadOf(alone).median.toFixed(2)} ms`),
+      told('`VERSION.json`, p99, without downloads', quantity(spreadOf(alone), 'ms')),
     ],
   }
 }

@@ -11,8 +11,10 @@ import type { Stage } from './stage.ts'
 export const BIG = { provider: 'bench/big', version: '1.0.0', program: 'terraform-provider-big_v1.0.0', blocks: 100 }
 /** The same with 400 MB. */
 export const MEDIUM = { ...BIG, provider: 'medium/big', blocks: 57 }
+/** The same with 210 MB. */
+export const SMALL = { ...BIG, provider: 'acme/big', blocks: 30 }
 
-const BLOCK_BYTES = 7_000_000
+export const BLOCK_BYTES = 7_000_000
 const WORDS = 256
 /** Every so many words, as many random bytes as the last word had: it makes the whole pack as a real program does. */
 const RANDOM_EVERY = 24

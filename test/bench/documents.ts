@@ -7,7 +7,7 @@ import { SERVER_CPU, type Service } from './service.ts'
 import type { Peer, Stage } from './stage.ts'
 
 const SECONDS = 2
-const PLATFORMS = [
+export const PLATFORMS = [
   ...['darwin_amd64', 'darwin_arm64', 'freebsd_386', 'freebsd_amd64', 'freebsd_arm', 'freebsd_arm64', 'linux_386'],
   ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
 ]

@@ -21,7 +21,7 @@ test('the mirror serves what the generator filled in as its own, and counts its 
   const archive = await mirror.archive(provider, version, platform)
   expect({ status: archive.status, body: archive.body.toString() }).toEqual({
     status: 200,
-    body: `${provider} ${version} ${platform}\n`,
+    body: expect.stringContaining(`${provider} ${version} ${platform}\n`),
   })
   await expect.poll(() => mirror.metrics()).toMatch(/^terramirror_cache_bytes [1-9]\d{3,}$/m)
   expect(mirror.logLines.filter(({ level }) => level === 'error' || level === 'warn')).toEqual([])

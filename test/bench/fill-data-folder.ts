@@ -2,12 +2,14 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { sha256 } from '../../src/server/store/digest.ts'
 import { recordFile } from '../../src/server/store/disk/record-path.ts'
+import { zipArchive } from '../fixtures/origin/provider-archive.ts'
+import { readAll } from '../fixtures/origin/reply.ts'
 
 const HOST = 'registry.terraform.io'
-const PLATFORMS = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64', 'windows_arm64']
-const VERSIONS_OF_A_PROVIDER = 10
+export const PLATFORMS = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64', 'windows_arm64']
 const AT_ONCE = 64
 const DATE = '2026-01-01T00:00:00.000Z'
+const ZIP = await readAll((await zipArchive({ 'terraform-provider-bench': Buffer.from('program') })).body)
 
 /** Something that was filled in. */
 export interface FilledPackage {
@@ -21,8 +23,12 @@ export interface FilledPackage {
  * Writes a data folder that holds so many packages, as the mirror itself would have left it but for the sizes: each
  * archive has a few bytes of its own. Nothing is synced: 100,000 packages take half a minute. Resolves to the last one.
  */
-export async function fillDataFolder(dataDir: string, packages: number): Promise<FilledPackage> {
-  const perProvider = VERSIONS_OF_A_PROVIDER * PLATFORMS.length
+export async function fillDataFolder(
+  dataDir: string,
+  packages: number,
+  versionsPerProvider = 10,
+): Promise<FilledPackage> {
+  const perProvider = versionsPerProvider * PLATFORMS.length
   await mkdir(dataDir, { recursive: true })
   await writeFile(join(dataDir, 'format'), '1\n')
   let last: FilledPackage | undefined
@@ -52,7 +58,9 @@ interface FilledVersion {
 
 async function fillVersion(dataDir: string, { address, version, platforms }: FilledVersion): Promise<void> {
   const archives = platforms.map((platform) => {
-    const bytes = Buffer.from(`${address} ${version} ${platform}\n`)
+    // A zip ends with the length of its comment, and the comment.
+    const comment = Buffer.from(`${address} ${version} ${platform}\n`)
+    const bytes = Buffer.concat([ZIP.subarray(0, -2), Buffer.of(comment.length, 0), comment])
     const filename = `terraform-provider-bench_${version}_${platform}.zip`
     return { platform, filename, bytes, digest: sha256(bytes), archiveUrl: `https://releases.example/${filename}` }
   })
@@ -69,7 +77,10 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
     platforms: Object.fromEntries(
       archives.map(({ platform, filename, digest, archiveUrl }) => {
         const documentUrl = `https://${HOST}/v1/providers/download/${platform}`
-        const evidence = { protocols: ['5.0'], statedHashes: [], authentication: authenticate(digest), document: {} }
+        const [os, arch] = platform.split('_')
+        const links = { download_url: archiveUrl, shasums_url: 'https://releases.example/SHA256SUMS' }
+        const document = { os, arch, filename, shasum: digest, ...links }
+        const evidence = { protocols: ['5.0'], statedHashes: [], authentication: authenticate(digest), document }
         return [platform, { filename, digest, archiveUrl, ...evidence, documentUrl }]
       }),
     ),

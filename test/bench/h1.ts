@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { BenchMirror } from './bench-mirror.ts'
+import { LOOP_DELAY_ENV, loopDelay } from './bench-mirror.ts'
 import { BIG, publishBig } from './big-provider.ts'
 import { download } from './load.ts'
 import { Rounds, spreadOf } from './rounds.ts'
@@ -12,7 +12,6 @@ import { pathOf } from './tools.ts'
 const ROUNDS = 3
 const POLL_MS = 100
 const LIMIT_MS = 60_000
-const LOOP_DELAY = new URL('./loop-delay.ts', import.meta.url).href
 
 const METHOD = `Time from the last byte of a download until \`VERSION.json\` has the archive's \`h1:\` hash. The provider has 700 MB, like hashicorp/aws.
 The peer is \`unzip -p\` piped into \`openssl dgst -sha256\`. The mirror's process measures how long its event loop is blocked during that time.`
@@ -42,7 +41,7 @@ export async function measureH1(stage: Stage): Promise<Section> {
 }
 
 async function computeByMirror(stage: Stage): Promise<{ h1Seconds: number; blockMs: number }> {
-  await using mirror = await stage.startMirror({ tls: false, env: { NODE_OPTIONS: `--import=${LOOP_DELAY}` } })
+  await using mirror = await stage.startMirror({ tls: false, env: LOOP_DELAY_ENV })
   const document = mirror.at(`${BIG.provider}/${BIG.version}.json`)
   await download(document, stage)
   await loopDelay(mirror)
@@ -55,14 +54,6 @@ async function computeByMirror(stage: Stage): Promise<{ h1Seconds: number; block
     if (passed > LIMIT_MS) throw new Error(`no h1 after ${LIMIT_MS / 1_000} s: ${text}`)
     await sleep(POLL_MS)
   }
-}
-
-/** The longest block since the last call, in ms. */
-async function loopDelay({ service }: BenchMirror): Promise<number> {
-  const told = service.line(/^loop delay ([\d.]+) ms$/m)
-  service.child.kill('SIGUSR2')
-  const [, ms] = await told
-  return Number(ms)
 }
 
 async function computeByTools(zip: string): Promise<number> {

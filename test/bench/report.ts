@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { cpus, release, totalmem } from 'node:os'
 import { findMeasured, type Row, type Section } from './row.ts'
 import { formatSizing } from './sizing.ts'
-import { pathOf } from './tools.ts'
+import { pathOf, type Tool } from './tools.ts'
 
 const MARKER = '<!-- The rest of this page is written by `npm run bench -- --write`, from test/bench/report.ts. -->\n'
 
@@ -21,6 +21,17 @@ interface SummaryTable {
 }
 
 const TABLES: readonly SummaryTable[] = [
+  {
+    introduction: `### A plain \`init\`
+
+The client has only a \`network_mirror\` URL and a lock file, and installs a cached provider of 210 MB. The origin sends 50 MB/s.
+`,
+    rows: ['Terraform', 'OpenTofu'].flatMap((client) =>
+      ['origin', 'nginx', 'mirror', 'uncompressed URL'].map(
+        (source) => [`${client}, ${source}`, 'Plain init', `${client}, lock file, ${source}`] as const,
+      ),
+    ),
+  },
   {
     introduction: `### One root module
 
@@ -89,16 +100,17 @@ const FIGURES = `# Performance figures
 
 These are the measurements behind the [performance](../comparison.md#performance) page. The mirror runs with the options of \`npm start\`. One nginx is the
 origin. A second nginx is the peer, with the same files, certificate and TLS 1.3 as the mirror. Each ratio is calculated within one round.
+Measurements have two significant digits, and are compared with their targets before rounding. Brackets show the range of the rounds.
 `
 
 /** The page, with everything after its marker replaced. Leaves out sections that were never measured. @throws Error if one lacks a row */
 export function replaceSummary(page: string, sections: readonly Section[]): string {
   const titled = (title: string): Section[] => sections.filter((section) => section.title === title)
-  const tables = TABLES.map(({ introduction, rows }) => {
+  const tables = TABLES.flatMap(({ introduction, rows }) => {
     const medians = rows.flatMap(([what, title, start]) =>
-      titled(title).map((section) => `| ${what} | ${findMeasured(section, start).replace(/ \[.*\]/, '')} |\n`),
+      titled(title).map((section) => `| ${what} | ${findMeasured(section, start).replace(/ \[.*?\]/g, '')} |\n`),
     )
-    return `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
+    return medians.length === 0 ? [] : `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
   })
   return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...titled('A morning of CI').map(formatSizing)].join('\n')
 }
@@ -164,7 +176,7 @@ export function describeMachine(rounds: number): string {
 }
 
 /** First line of what a program says of itself. Some say it on stderr. */
-function versionOf(tool: 'nginx' | 'curl' | 'terraform', args: string[]): string {
+export function versionOf(tool: Tool, args: string[]): string {
   const { stdout, stderr } = spawnSync(pathOf(tool), args, { encoding: 'utf8' })
   const line = `${stdout}${stderr}`.split('\n', 1)[0] ?? ''
   return line.replace(/^nginx version: /, '').split(' (')[0] ?? ''

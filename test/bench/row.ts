@@ -19,12 +19,12 @@ export interface Section {
 
 /** A ratio that must not be less than `least`. */
 export function atLeast(what: string, least: number, ratio: Spread): Row {
-  return { what, target: `≥ ${least.toFixed(2)} x`, measured: times(ratio), met: ratio.median >= least }
+  return { what, target: `≥ ${least} x`, measured: times(ratio), met: ratio.median >= least }
 }
 
 /** A ratio that must not be more than `most`. */
 export function atMost(what: string, most: number, ratio: Spread): Row {
-  return { what, target: `≤ ${most.toFixed(2)} x`, measured: times(ratio), met: ratio.median <= most }
+  return { what, target: `≤ ${most} x`, measured: times(ratio), met: ratio.median <= most }
 }
 
 /** A quantity that must be below `limit`. */
@@ -38,15 +38,19 @@ export function told(what: string, measured: string): Row {
 }
 
 /** `0.72 x [0.70..0.75]` */
-export function times({ median, min, max }: Spread): string {
-  return `${median.toFixed(2)} x [${min.toFixed(2)}..${max.toFixed(2)}]`
+export function times(ratio: Spread): string {
+  return quantity(ratio, 'x')
 }
 
-/** `12.3 MB [11.9..14.0]` */
+/** `12 MB [11..14]`, without the range if its ends round to the same figure. */
 export function quantity({ median, min, max }: Spread, unit: string): string {
-  const digits = median >= 1_000 ? 0 : median >= 100 ? 1 : median >= 1 ? 2 : 3
-  const text = (value: number): string => value.toFixed(digits)
-  return `${text(median)} ${unit} [${text(min)}..${text(max)}]`
+  const range = rounded(min) === rounded(max) ? '' : ` [${rounded(min)}..${rounded(max)}]`
+  return `${rounded(median)} ${unit}${range}`
+}
+
+/** Two significant digits, because a third one would be noise. */
+export function rounded(value: number): string {
+  return value.toLocaleString('en', { minimumSignificantDigits: 2, maximumSignificantDigits: 2, useGrouping: false })
 }
 
 /** What was measured for the first row that begins with `start`. @throws Error if there is none */

@@ -40,7 +40,7 @@ export async function measureSeed(stage: Stage): Promise<Section> {
       return seconds
     },
   })
-  const size = `${((await stat(seed)).size / 1e9).toFixed(2)} GB`
+  const size = `${((await stat(seed)).size / 1e9).toFixed(1)} GB`
   const rows = [
     atMost(`ready with a seed of ${size}, compared with copying and hashing`, 2, times.ratio('mirror', 'copy')),
     told('time until ready', quantity(times.spread('mirror'), 's')),

@@ -39,11 +39,14 @@ export class Service implements AsyncDisposable {
     const ended = this.#exited.then(() => Promise.reject(new Error(`${this.child.spawnfile} ended at once`)))
     const found = new Promise<RegExpExecArray>((resolve) => {
       let text = ''
-      this.child.stdout?.on('data', (chunk: Buffer) => {
+      const read = (chunk: Buffer): void => {
         text += chunk
         const match = pattern.exec(text)
-        if (match !== null) resolve(match)
-      })
+        if (match === null) return
+        this.child.stdout?.off('data', read)
+        resolve(match)
+      }
+      this.child.stdout?.on('data', read)
     })
     const tooLate = once(late, 'abort').then(() => Promise.reject(new Error(`${this.child.spawnfile} says nothing`)))
     tooLate.catch(() => undefined)
@@ -64,6 +67,11 @@ export class Service implements AsyncDisposable {
   /** The most resident memory since `resetPeak`, in MB. */
   peakMB(): number {
     return sum(this.#pids().map((pid) => memoryMB(pid, 'VmHWM')))
+  }
+
+  /** What the process has written to sockets and files. */
+  writtenBytes(): number {
+    return Number(/^wchar: (\d+)/m.exec(readFileSync(`/proc/${this.child.pid}/io`, 'utf8'))?.[1])
   }
 
   resetPeak(): void {
@@ -87,11 +95,16 @@ export class Service implements AsyncDisposable {
   }
 }
 
-function cpuTicks(pid: number): number {
+/** CPU time of the child processes that have ended, user and system, in seconds. */
+export function endedChildrenCpuSeconds(): number {
+  return cpuTicks(process.pid, 13) / TICKS_PER_SECOND
+}
+
+function cpuTicks(pid: number, userField = 11): number {
   // The name of the program stands in parentheses and may hold anything; the numbers come after it.
   const [, numbers = ''] = readFileSync(`/proc/${pid}/stat`, 'utf8').split(/\) (?=\w )/)
   const fields = numbers.split(' ')
-  return Number(fields[11]) + Number(fields[12])
+  return Number(fields[userField]) + Number(fields[userField + 1])
 }
 
 function memoryMB(pid: number, field: 'VmRSS' | 'VmHWM'): number {

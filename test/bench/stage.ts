@@ -47,6 +47,8 @@ export interface Stage {
   copyToPeer(path: string, content: Uint8Array | string): Promise<void>
   /** How often an archive was asked for at the origin since the last call. */
   archiveFetches(): Promise<number>
+  /** All requests to the origin so far, as `METHOD PATH`. */
+  originRequests(): Promise<string[]>
 }
 
 /** Makes certificates and folders, and starts the origin. The caller disposes of it: nothing is left then. */
@@ -72,6 +74,7 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   let count = 0
   let seen = 0
   const published = new Set<string>()
+  const originRequests = async () => (await readFile(originLog, 'utf8')).split('\n').slice(0, -1)
   const resources = opened.move()
   return {
     folder,
@@ -94,8 +97,9 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
       if (typeof content === 'string') await copyFile(content, file)
       else await writeFile(file, content)
     },
+    originRequests,
     async archiveFetches() {
-      const all = (await readFile(originLog, 'utf8')).split('\n').filter((line) => /^GET \S+\.zip/.test(line)).length
+      const all = (await originRequests()).filter((line) => /^GET \S+\.zip/.test(line)).length
       const fresh = all - seen
       seen = all
       return fresh

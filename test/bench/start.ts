@@ -2,14 +2,12 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { fillDataFolder } from './big-data-folder.ts'
-import { download } from './load.ts'
+import { fillDataFolder } from './fill-data-folder.ts'
 import { Rounds, type Spread } from './rounds.ts'
 import { atMost, below, quantity, type Row, type Section, told } from './row.ts'
 import type { Stage } from './stage.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
-const PROVIDER = 'bench/documents'
 const SIZES = [0, 10_000, 100_000]
 const STARTS = 7
 const COLD_STARTS = 3
@@ -20,11 +18,10 @@ without bundling or a compile cache. The "cold" row has ${COLD_STARTS} starts, e
 /** How long a start takes. */
 export async function measureStart(stage: Stage): Promise<Section> {
   const unbundled = compileUnbundled(stage)
-  const model = await makeModel(stage)
   const rows: Row[] = []
   for (const packages of SIZES) {
     const dataDir = join(stage.folder, `data-${packages}`)
-    if (packages > 0) fillDataFolder(dataDir, packages, { dataDir: model, provider: PROVIDER })
+    if (packages > 0) await fillDataFolder(dataDir, packages)
     const start = (main?: string) => startOnce(stage, dataDir, main)
     const what = `${packages.toLocaleString('en')} packages`
     const times = await Rounds.run(STARTS, { mirror: () => start(), unbundled: () => start(unbundled) })
@@ -72,15 +69,6 @@ function compileUnbundled({ folder }: Stage): string {
   const { status, stdout } = spawnSync(process.execPath, [tsc, ...options, ...noInfo], { encoding: 'utf8' })
   if (status !== 0) throw new Error(`tsc ended with ${status}: ${stdout}`)
   return join(out, 'main.js')
-}
-
-/** A data folder that holds one archive of one version. */
-async function makeModel(stage: Stage): Promise<string> {
-  await stage.publishOnce({ provider: PROVIDER, version: '1.0.0' })
-  await using mirror = await stage.startMirror({ tls: false })
-  await download(mirror.at(`${PROVIDER}/1.0.0.json`), stage)
-  await download(mirror.at(`${PROVIDER}/1.0.0/linux_amd64/archive.zip`), stage)
-  return mirror.dataDir
 }
 
 function dropCaches(): boolean {

@@ -13,6 +13,7 @@ import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
 import { createHolds, describingKinds } from '../server/cache/inventory/stock-fixture.ts'
 import type { BenchMirror } from './bench-mirror.ts'
+import { countPackages, until } from './bench-mirror.ts'
 import { fillDataFolder } from './fill-data-folder.ts'
 import { Rounds, spreadOf } from './rounds.ts'
 import { below, quantity, type Row, type Section, told } from './row.ts'
@@ -23,7 +24,6 @@ const STARTS = 3
 const PAGES = 20
 const REST_MS = 30_000
 const LIMIT_MS = 300_000
-const STEP_MS = 20
 
 const METHOD = `The data directory has ${PACKAGES.toLocaleString('en')} packages in 20,000 versions, and the mirror is started ${STARTS} times. The inventory counts as complete when the
 setup page shows the number of packages. Memory is measured ${REST_MS / 1_000} s later. The benchmark's own process lists each kind of page ${PAGES} times, without
@@ -59,10 +59,7 @@ async function startOnce(
 ): Promise<{ completeMs: number }> {
   const startedAt = performance.now()
   await using mirror = await stage.startMirror({ tls: false, dataDir })
-  await until(async () => {
-    const page = await fetch(mirror.url, { headers: { accept: 'text/html' } })
-    return (await page.text()).includes(`${PACKAGES.toLocaleString('en')} packages cached`)
-  })
+  await until(async () => (await countPackages(mirror)) === PACKAGES)
   const completeMs = performance.now() - startedAt
   await then(mirror)
   return { completeMs }
@@ -71,14 +68,6 @@ async function startOnce(
 /** It is written, in one step, after the inventory is complete. */
 async function waitForSnapshot(dataDir: string): Promise<void> {
   await until(async () => existsSync(join(dataDir, 'inventory.ndjson')))
-}
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  const limit = performance.now() + LIMIT_MS
-  while (!(await condition())) {
-    if (performance.now() > limit) throw new Error('the inventory did not become complete')
-    await sleep(STEP_MS)
-  }
 }
 
 async function measurePages(dataDir: string): Promise<Row[]> {

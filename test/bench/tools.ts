@@ -12,6 +12,7 @@ const SOURCES = {
   cp: 'apt-get install coreutils',
   sync: 'apt-get install coreutils',
   terraform: 'https://developer.hashicorp.com/terraform/install',
+  tofu: 'https://opentofu.org/docs/intro/install/',
   terragrunt: 'https://terragrunt.gruntwork.io/docs/getting-started/install/',
 } as const
 

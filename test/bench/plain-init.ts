@@ -1,0 +1,132 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { sha256 } from '../../src/server/store/digest.ts'
+import { finish, Laptop, LOCK_FILE, requireProviders } from '../client/laptop.ts'
+import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { until, waitForH1 } from './bench-mirror.ts'
+import { BLOCK_BYTES, publishBig, SMALL } from './big-provider.ts'
+import { PLATFORMS } from './documents.ts'
+import { HOST } from './origin-files.ts'
+import { versionOf } from './report.ts'
+import { Rounds } from './rounds.ts'
+import { atLeast, quantity, type Row, type Section, times, told } from './row.ts'
+import { endedChildrenCpuSeconds } from './service.ts'
+import type { Stage } from './stage.ts'
+
+const CLIENTS = Object.entries({ Terraform: 'terraform', OpenTofu: 'tofu' } as const)
+const TTL_MS = 15_000
+const QUIET_MS = 3_000
+
+const METHOD = `Each client runs \`init\` in a new directory, and installs a provider of 210 MB. "CPU" is the client's CPU time.
+
+- The origin is limited to 50 MB/s. The lock file is the one that the client writes with the origin.
+- nginx is a network mirror of static files. It lists only \`zh:\`, which is the least work for a client.
+- The mirror has the provider cached. In every run at the uncompressed URL, the benchmark checks that the mirror sent the uncompressed copy.`
+
+const REQUESTS_METHOD = `The requests that reach the origin for one \`init\` of five signed providers with 14 platforms each. A client without a mirror has a \`host\` block, so
+service discovery is not counted in any row. The mirror's background work is counted until the origin has been idle for ${QUIET_MS / 1_000} s.`
+
+/** How long both clients take with nothing but a URL. */
+export async function measurePlainInit(stage: Stage): Promise<Section> {
+  await using mirror = await stage.startMirror({ tls: true, config: { archives: { uncompressed: true } } })
+  await using peer = await stage.startPeer()
+  await fillPeer(stage, await publishBig(stage, SMALL))
+  const configs = {
+    origin: originConfig(stage),
+    nginx: networkMirrorConfig(`https://localhost:${peer.ports.filesTls}/`),
+    mirror: networkMirrorConfig(`${mirror.url}providers/`),
+    'uncompressed URL': networkMirrorConfig(`${mirror.url}providers-uncompressed/`),
+  }
+  const main = { 'main.tf': requireProviders({ big: SMALL.version }) }
+  await init(stage, 'terraform', configs['uncompressed URL'], main)
+  const document = `${mirror.url}providers-uncompressed/${HOST}/${SMALL.provider}/${SMALL.version}.json`
+  await until(async () => !(await waitForH1(document, stage.caFile)).includes('"zh:'), 200)
+  const rows: Row[] = []
+  for (const [client, tool] of CLIENTS) {
+    const locked = { ...main, [LOCK_FILE]: (await init(stage, tool, configs.origin, main)).lockFile }
+    for (const files of [locked, main]) {
+      const cpu = new Rounds<string>()
+      const candidate = (source: string, config: string) => async () => {
+        const before = mirror.service.writtenBytes()
+        const { seconds, cpuSeconds } = await init(stage, tool, config, files)
+        const isCopy = mirror.service.writtenBytes() - before >= SMALL.blocks * BLOCK_BYTES
+        if (isCopy !== (source === 'uncompressed URL')) throw new Error(`${source}: ${client} got the wrong archive`)
+        cpu.add(source, cpuSeconds)
+        return seconds
+      }
+      const candidates = Object.entries(configs).map(([source, config]) => [source, candidate(source, config)])
+      const clock = await Rounds.run<string>(stage.rounds, Object.fromEntries(candidates))
+      const what = `${client}, ${files === locked ? 'lock file' : 'no lock file'}`
+      for (const source of Object.keys(configs))
+        rows.push(
+          told(`${what}, ${source}`, [clock, cpu].map((each) => quantity(each.spread(source), 's')).join(', CPU ')),
+        )
+      const speedup = (source: string, other: string): Row =>
+        told(
+          `${what}, speedup of ${source} over ${other}`,
+          [clock, cpu].map((each) => times(each.ratio(other, source))).join(', CPU '),
+        )
+      const target = files === locked && atLeast(what, 1.8, clock.ratio('mirror', 'uncompressed URL'))
+      rows.push(speedup('mirror', 'origin'), speedup('mirror', 'nginx'), speedup('uncompressed URL', 'origin'))
+      rows.push({ ...target, ...speedup('uncompressed URL', 'mirror') })
+    }
+  }
+  return { title: 'Plain init', method: `${METHOD}\n- The second client is ${versionOf('tofu', ['version'])}.`, rows }
+}
+
+/** What an `init` costs the origin. */
+export async function measureOriginRequests(stage: Stage): Promise<Section> {
+  const versions = Object.fromEntries([...'abcde'].map((name) => [name, '1.0.0']))
+  for (const [name, version] of Object.entries(versions))
+    await stage.publishOnce({ provider: `acme/${name}`, version, platforms: [...PLATFORMS, 'windows_arm64'] })
+  const total = async () => (await stage.originRequests()).filter((line) => !line.includes('/.well-known/')).length
+  const rows: Row[] = []
+  for (const [client, tool] of CLIENTS) {
+    await using mirror = await stage.startMirror({
+      tls: true,
+      config: { freshness: { versions: `${TTL_MS / 1_000}s`, releases: '1h' } },
+    })
+    let seen = await total()
+    const count = async (what: string, most?: number, config = networkMirrorConfig(`${mirror.url}providers/`)) => {
+      const before = seen
+      await init(stage, tool, config, { 'main.tf': requireProviders(versions) })
+      do {
+        seen = await total()
+        await sleep(QUIET_MS)
+      } while ((await total()) > seen)
+      const target = most !== undefined && { target: `≤ ${most}`, met: seen - before <= most }
+      rows.push({ ...told(`${client}, ${what}`, `${seen - before}`), ...target })
+      return seen - before
+    }
+    await count('empty cache', await count('without a mirror', undefined, originConfig(stage)))
+    await count('cached', 0)
+    await sleep(TTL_MS - QUIET_MS)
+    await count('cached, after `freshness.versions`', Object.keys(versions).length)
+  }
+  return { title: 'Origin requests', method: REQUESTS_METHOD, rows }
+}
+
+/** Runs on a new machine, with `config` as the CLI configuration. @throws Error with the output if it fails */
+async function init({ caFile }: Stage, tool: string, config: string, files: Record<string, string>) {
+  await using laptop = await Laptop.create()
+  const cwd = await laptop.project({ ...files, 'cli.tfrc': config })
+  const env = { TF_CLI_CONFIG_FILE: join(cwd, 'cli.tfrc'), SSL_CERT_FILE: caFile }
+  const [startedAt, cpuBefore] = [performance.now(), endedChildrenCpuSeconds()]
+  const { code, stdout, stderr } = await finish(laptop.start([tool, 'init'], { cwd, env }))
+  const took = { seconds: (performance.now() - startedAt) / 1_000, cpuSeconds: endedChildrenCpuSeconds() - cpuBefore }
+  if (code !== 0) throw new Error(stdout + stderr)
+  return { ...took, lockFile: await readFile(join(cwd, LOCK_FILE), 'utf8') }
+}
+
+function originConfig({ origin }: Stage): string {
+  return hostConfig(HOST, { 'providers.v1': `https://localhost:${origin.slow}/v1/providers/` })
+}
+
+async function fillPeer({ copyToPeer }: Stage, archive: string): Promise<void> {
+  const directory = `${HOST}/${SMALL.provider}`
+  const archives = { linux_amd64: { url: 'archive.zip', hashes: [`zh:${sha256(await readFile(archive))}`] } }
+  await copyToPeer(`${directory}/archive.zip`, archive)
+  await copyToPeer(`${directory}/index.json`, Buffer.from(JSON.stringify({ versions: { [SMALL.version]: {} } })))
+  await copyToPeer(`${directory}/${SMALL.version}.json`, Buffer.from(JSON.stringify({ archives })))
+}
