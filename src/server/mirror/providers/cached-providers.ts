@@ -11,6 +11,8 @@ import { LockedVersion } from './locked-version.ts'
 import { type CachedVersion, NOTHING_CACHED, ProviderRecords, trustKey } from './provider-records.ts'
 import type { TrustRecord } from './release-record.ts'
 
+export const MAX_VERSIONS_IN_MEMORY = 500
+
 /**
  * What is recorded of each version of each provider, with a bounded number of copies in memory. This process is the only
  * one that writes to its data directory, so a copy is never older than the disk.
@@ -25,7 +27,7 @@ export class CachedProviders {
   readonly #store: RecordStore
   readonly #inventory: Inventory
   readonly #locks = new SerialByKey()
-  readonly #versions = new LRUCache<string, Promise<CachedVersion>>({ max: 500 })
+  readonly #versions = new LRUCache<string, Promise<CachedVersion>>({ max: MAX_VERSIONS_IN_MEMORY })
   readonly #installable = new LRUCache<string, Promise<Set<Version>>>({ max: 5_000 })
   readonly #trust = new LRUCache<string, Promise<TrustRecord | undefined>>({ max: 5_000 })
 

@@ -1,4 +1,4 @@
-import { withPauses } from '../../../base/concurrency/pause.ts'
+import { pause, withPauses } from '../../../base/concurrency/pause.ts'
 import { compareVersions, coreOf } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
@@ -33,11 +33,11 @@ export async function reviewExport(
   parts: ExportReviewParts,
   limit: AbortSignal,
 ): Promise<TransferReport> {
-  const index = (names: readonly string[]) => new AvailableVersions(names, parts.clientView())
-  const check = new GapCheck(parts, index(exported.available), limit)
+  const index = (names: readonly string[]) => pause().then(() => new AvailableVersions(names, parts.clientView()))
+  const check = new GapCheck(parts, await index(exported.available), limit)
   const findings: Finding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, limit)))
-  const changes = listChanges(index(exported.items.map(({ name }) => name)), index(exported.earlier))
+  const changes = listChanges(await index(exported.items.map(({ name }) => name)), await index(exported.earlier))
   const newest = await Array.fromAsync(withPauses(changes))
   for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.

@@ -1,4 +1,5 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { withPauses } from '../../../base/concurrency/pause.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import { pluralize } from '../../../base/plural.ts'
@@ -97,7 +98,7 @@ export class Export {
     const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
     const isProvider = ({ id }: SelectedItem) => asPackage(id) && !findProgramAt(id.address.hostname)
-    const selected = this.#select(selection, all).filter((each) => !isMirror || isProvider(each))
+    const selected = (await this.#select(selection, all)).filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
     const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
@@ -179,20 +180,21 @@ export class Export {
     return { items: exported, available, earlier: available.filter((name) => !(isPartial && items.has(name))) }
   }
 
-  #select(
+  async #select(
     { prefix, pins: set, since = 0 }: ExportSelection,
     all: readonly (CachedItem | PublishedItem)[],
-  ): SelectedItem[] {
+  ): Promise<SelectedItem[]> {
     const { pins } = this.#parts
     if (set !== undefined && pins.get(set) === undefined) {
       throw new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(set)}`, { item: set })
     }
-    return all.flatMap((item) => {
+    const selected = await Array.fromAsync(withPauses(all), (item) => {
       const { name } = item
       const isChosen = hasPrefix(name, prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
       const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
       return id === undefined ? [] : [{ ...item, id }]
     })
+    return selected.flat()
   }
 
   /** A set does not record when each item joined it, so an item that was cached long ago may be new to the other mirror. */
@@ -205,7 +207,7 @@ export class Export {
     const set = name === undefined ? undefined : this.#parts.pins.get(name)
     if (set === undefined || since === undefined || Date.parse(set.updatedAt) < since) return []
     const count = async (each: ExportSelection) =>
-      this.#select(each, all).length + (await this.#selectRepositories(each, shared)).length
+      (await this.#select(each, all)).length + (await this.#selectRepositories(each, shared)).length
     const earlier = (await count({ ...selection, since: 0 })) - (await count(selection))
     if (earlier === 0) return []
     return [

@@ -1,4 +1,4 @@
-import { pause } from '../../../base/concurrency/pause.ts'
+import { pause, withPauses } from '../../../base/concurrency/pause.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import { LOCK_FILE, readLockFile } from '../../../terraform/hcl/lock-file.ts'
@@ -53,14 +53,14 @@ export async function parseWarmRequest(
   }
   const all = attempt('platforms', () => parsePlatforms(request.platforms))[0] ?? DEFAULT_PLATFORMS
   const clients = clientsOf(request)
-  const named = (clients.length === 0 ? [undefined] : clients).map((client) => {
+  const attemptAll = async <T, U>(place: string, items: readonly T[], parse: (item: T) => U): Promise<U[]> =>
+    (await Array.fromAsync(withPauses(items), (each, n) => attempt(`${place}.${n}`, () => parse(each)))).flat()
+  const named = await Array.fromAsync(clients.length === 0 ? [undefined] : clients, async (client) => {
     const registry = client === undefined ? defaultOrigin : DEFAULT_REGISTRIES[client]
-    const providers = request.providers.flatMap((each, n) =>
-      attempt(`providers.${n}`, () => parseProvider(each, all, registry)),
-    )
-    const modules = request.modules.flatMap((each, n) => attempt(`modules.${n}`, () => parseModule(each, registry)))
+    const providers = await attemptAll('providers', request.providers, (each) => parseProvider(each, all, registry))
+    const modules = await attemptAll('modules', request.modules, (each) => parseModule(each, registry))
     if (problems.length > 0) throw invalid(problems)
-    const trees = distinctModules(modules).map((module): CallTree => {
+    const trees = await Array.fromAsync(withPauses(distinctModules(modules)), (module): CallTree => {
       const host = 'wanted' in module ? module.address.hostname : registry
       const user = client ?? clientOfRegistry(host) ?? clientOfRegistry(registry) ?? 'terraform'
       return { module, reading: startReading({ client: user, defaultOrigin, signal }) }

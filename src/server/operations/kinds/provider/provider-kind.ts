@@ -1,8 +1,9 @@
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/versions/version.ts'
-import type { PackageId } from '../../../cache/item-name.ts'
+import type { PackageId, ReleaseId } from '../../../cache/item-name.ts'
 import { originCall, ownCall } from '../../../mirror/call.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
+import { MAX_VERSIONS_IN_MEMORY } from '../../../mirror/providers/cached-providers.ts'
 import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
 import type { ProviderLists } from '../../../mirror/providers/provider-lists.ts'
 import type { Release } from '../../../mirror/providers/release-record.ts'
@@ -52,8 +53,13 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
       const found = new Map<Version, Release | undefined>()
       // Of the hundreds of versions in a list, few have a record.
       const recorded = new Set(versions.length > 1 ? await cachedProviders.records.versions(address) : versions)
+      // With too many versions, `find` would read all their records each time, and displace those that clients need.
+      const read = async (id: ReleaseId) =>
+        recorded.size > MAX_VERSIONS_IN_MEMORY
+          ? await cachedProviders.records.readRelease(id)
+          : (await cachedProviders.find(id)).release
       for (const version of versions) {
-        if (recorded.has(version)) found.set(version, (await cachedProviders.find({ address, version })).release)
+        if (recorded.has(version)) found.set(version, await read({ address, version }))
       }
       return found
     },
