@@ -124,7 +124,6 @@ upstream:
 # How long responses from origins are cached before they are requested again.
 freshness:
   versions: 5m # version lists
-  releases: 24h # checksums of cached provider versions; if you set versions, its value is the default
   discovery: 1h # service discovery documents
   notFound: 30s # "not found" responses; at most 60s
 

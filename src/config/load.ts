@@ -96,8 +96,6 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   const accessWarnings = formatProblems(problems, placeOf)
   for (const text of accessWarnings) options.onWarning?.(text)
   const config = { ...parsed.data, accessWarnings }
-  const { versions, releases } = Object(Object(written).freshness)
-  if (versions !== undefined && releases === undefined) config.freshness.releases = config.freshness.versions
   return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
 }
 

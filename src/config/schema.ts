@@ -152,11 +152,8 @@ export function createSections(directory: string) {
     freshness: section({
       versions: time(0, 30 * DAY)
         .prefault('5m')
-        .describe('Version lists.'),
-      releases: time(0, 30 * DAY)
-        .prefault('24h')
         .describe(
-          'The checksums and signature of a cached provider version, which show whether it was [released again](operations.md#a-version-that-was-released-again). If you set `versions`, its value is the default.',
+          'Version lists. The [checksums of a cached provider](operations.md#a-version-that-was-released-again) are checked less often.',
         ),
       discovery: time(0, 30 * DAY)
         .prefault('1h')

@@ -85,7 +85,7 @@ export async function measureOriginRequests(stage: Stage): Promise<Section> {
   for (const [client, tool] of CLIENTS) {
     await using mirror = await stage.startMirror({
       tls: true,
-      config: { freshness: { versions: `${TTL_MS / 1_000}s`, releases: '24h' } },
+      config: { freshness: { versions: `${TTL_MS / 1_000}s` } },
     })
     let seen = await total()
     const count = async (what: string, most?: number, config = networkMirrorConfig(`${mirror.url}providers/`)) => {

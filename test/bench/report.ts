@@ -36,7 +36,7 @@ The client has only a \`network_mirror\` URL and a lock file, and installs a cac
     introduction: `### One root module
 
 \`terraform init\` runs in a new directory, with a lock file and a provider as large as hashicorp/aws. The origin sends 50 MB/s. The client spends most of
-the time unpacking, which a faster server cannot change. Any cache of unpacked providers avoids that work. The client still hashes the provider, so
+the time unpacking. Any cache of unpacked providers avoids that work. The client still hashes the provider, so
 all caches gain less on a CPU without SHA extensions.
 `,
     rows: [

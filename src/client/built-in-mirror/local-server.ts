@@ -128,8 +128,7 @@ async function loadLocalConfig({ data }: Instance, token: string) {
         log: { level: 'warn', format: 'text' },
       }
       // Without `exec`, each `init` would get the current versions. The root modules of one run still share a list.
-      const own = Object(settings.freshness)
-      const freshness = { versions: '10s', releases: own.versions ?? '24h', notFound: '10s', ...own }
+      const freshness = { versions: '10s', notFound: '10s', ...Object(settings.freshness) }
       return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, freshness, ...fixed }
     },
   })

@@ -29,6 +29,9 @@ const GRACE_MS = 1_500
 const BUCKET_GRACE_MS = 5_000
 /** After a failed refresh, what is cached is served without querying the origin for this long. */
 const MAX_BACK_OFF_MS = 10_000
+/** New versions are common and replaced ones are rare, so checksums are fetched less often than lists. */
+const LISTS_PER_RELEASE_CHECK = 12
+const MAX_RELEASE_CHECK_MS = 24 * 3_600_000
 /** The shortest limit of one refresh, for an `upstream.idleTimeout` that leaves no time for retries. */
 const MIN_REFRESH_MS = 7_500
 /** Reading a directory is cheap, and people expect a new file to appear at once. */
@@ -121,7 +124,7 @@ function listsParts(
       const maxMs = isInHouse ? IN_HOUSE_FRESH_MS : Number.POSITIVE_INFINITY
       return {
         freshForMs: Math.min(maxMs, config.freshness.versions),
-        releasesForMs: Math.min(maxMs, config.freshness.releases),
+        releasesForMs: Math.min(maxMs, LISTS_PER_RELEASE_CHECK * config.freshness.versions, MAX_RELEASE_CHECK_MS),
         notFoundForMs: Math.min(maxMs, config.freshness.notFound),
         graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : (staleAfterMs?.() ?? GRACE_MS),
         backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),

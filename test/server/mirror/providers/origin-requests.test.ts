@@ -9,7 +9,6 @@ import { askDownload, fetchPackage } from '../../../fixtures/registry-client.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
-const DAY = 24 * 60 * MINUTE
 const version = '1.0.0'
 const MAC = 'darwin_arm64'
 const platforms = ['darwin_amd64', MAC, 'linux_386', 'linux_amd64', 'linux_arm64', 'windows_amd64']
@@ -127,17 +126,17 @@ test.each<[string, () => unknown]>([
   ['when another platform is requested', () => askDownload(mirror, provider, version, MAC)],
   ['after a restart', () => mirror.restart()],
   [
-    'after a day, even if it was used in between',
+    'after an hour, even if it was used in between',
     async () => {
-      clock.advance(DAY / 2)
+      clock.advance(30 * MINUTE)
       await init()
-      clock.advance(DAY / 2)
+      clock.advance(30 * MINUTE)
     },
   ],
   [
-    'after freshness.versions, if that is set',
+    'sooner with a shorter freshness.versions',
     async () => {
-      await mirror.reload({ ...config, freshness: { versions: '5m' } })
+      await mirror.reload({ ...config, freshness: { versions: '25s' } })
       clock.advance(5 * MINUTE)
     },
   ],
