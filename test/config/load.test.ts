@@ -67,7 +67,7 @@ describe('defaults', () => {
         allowLegacyTls: false,
       },
       freshness: { versions: 300_000, discovery: 3_600_000, notFound: 30_000 },
-      archives: { maxArchiveSize: 2_000_000_000, recheckAfter: 86_400_000, delivery: 'verified' },
+      archives: { maxArchiveSize: 2_000_000_000, recheckAfter: 86_400_000, delivery: 'verified', uncompressed: false },
       verification: defaults,
       verify: { every: 604_800_000, rate: 50_000_000 },
       installer: { enabled: true },

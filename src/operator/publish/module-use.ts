@@ -36,7 +36,7 @@ const CREATES = /\b(?:mkdir|rm -\w*r)[^;&|\n]*|(?<!unzip.{0,20}) -o +\S+|^[\w./-
 /** The instructions of a Dockerfile whose paths are in the image. */
 const IN_IMAGE = /^(?!(?:COPY|ADD) (?!.*--from=))[A-Z]+ (?:.*\\\r?\n)*.*/gm
 /** Targets and subcommands. Most of a Makefile is for developers, so `make` alone does not name it. */
-const NOT_PATHS = /(?:^|[;&])\s*make(?: +\w[\w-]*)*(?!\S)|\b(?:docker|podman)(?: buildx)? build\b/gm
+const NOT_PATHS = /(?<=\bmake\b[^;&|\n]{0,200})(?<! -[Cf]) \w[\w-]*(?![^\s;])|\b(?:docker|podman)(?: buildx)? build\b/gm
 const OWN_DIRECTORY =
   /dirname.*\$\{?0|(?:realpath|readlink).*\$\{?0|\$\{0%|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
 const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
@@ -90,7 +90,9 @@ export async function findUses(
     if (BARE_PATH.test(text)) reachDamaged(module, mention)
   }
   // The loop also visits the files that it adds.
-  for (const [path, { module }] of uses) {
+  for (const [path, { module, place }] of uses) {
+    // What is copied into an image names files of that image.
+    if (place.includes('Dockerfile')) continue
     const file = files.get(path)
     if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
     const whole = await text(file.read())

@@ -45,6 +45,8 @@ test.each<[string, Files]>([
   [running('docker build -t a @'), { Dockerfile: 'COPY dist/app /\nCOPY --from=a build/app /' }],
   [running('docker build @'), { Dockerfile: 'COPY a \\\n dist /\nRUN a && \\\n b build\nCMD ["build/app"]' }],
   [running('cd @ && docker build -f other . && dist/app'), { Dockerfile: 'COPY build /' }],
+  [running('make -C @ -j2 build && make -C dist'), {}],
+  [running('docker build @'), { Dockerfile: 'COPY package.json dist /', 'package.json': '{ "main": "build/app" }' }],
   [running('cd @ && make zip && dist/app'), { Makefile: 'lint:\n\tbuild/app' }],
 ])('a tool that the module runs needs what it reads, but not what it builds: %s', async (main, files) => {
   expect(await usedBy(main, files)).toEqual(['dist'])

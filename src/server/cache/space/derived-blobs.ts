@@ -30,6 +30,8 @@ export interface DerivedBlobsParts {
 export class DerivedBlobs implements SpareBlobs {
   readonly #parts: DerivedBlobsParts
   readonly #known = new Map<string, Derived>()
+  /** The sizes of deleted blobs that clients may still be reading, by their own digests. */
+  readonly #deleted = new Map<string, number>()
   readonly #writing = new Map<string, AbortController>()
   readonly #turns = new SerialByKey()
 
@@ -45,8 +47,9 @@ export class DerivedBlobs implements SpareBlobs {
     }
   }
 
-  get bytes(): number {
-    return [...this.#known.values()].reduce((sum, { size }) => sum + size, 0)
+  get almostFree(): number {
+    for (const digest of this.#deleted.keys()) if (!this.#parts.holds.isHeld(digest)) this.#deleted.delete(digest)
+    return [...this.#deleted.values()].reduce((sum, size) => sum + size, 0)
   }
 
   /** True for the digest of a derived blob. */
@@ -83,6 +86,7 @@ export class DerivedBlobs implements SpareBlobs {
     if (derived === undefined) return 0
     this.#known.delete(original)
     const freed = await holds.deleteIfUnused(derived.digest, { despiteReaders: true })
+    if (holds.isHeld(derived.digest)) this.#deleted.set(derived.digest, freed)
     await deleteQuarantined(derived.digest)
     await records.delete([DIRECTORY, original])
     return freed
@@ -94,20 +98,17 @@ export class DerivedBlobs implements SpareBlobs {
       if (!isWanted(original) || (await this.find(original)) === undefined) await this.forget(original)
   }
 
-  async evict({ urgent }: { urgent: boolean }): Promise<number> {
+  async evict(): Promise<number> {
     const freed = await this.#evictOldest(Number.POSITIVE_INFINITY)
     if (freed > 0) return freed
     const [unfinished] = this.#writing.keys()
     // An unfinished blob frees a reservation, which the ledger counts itself.
-    if (unfinished !== undefined) return Math.max(1, await this.forget(unfinished))
-    if (urgent) this.#parts.holds.dropSlowClients((digest) => this.includes(digest))
-    return 0
+    return unfinished === undefined ? 0 : Math.max(1, await this.forget(unfinished))
   }
 
   async #evictOldest(usedBefore: number): Promise<number> {
-    const { holds, mayDelete } = this.#parts
-    for (const [original, { digest, usedAt }] of [...this.#known].sort(([, a], [, b]) => a.usedAt - b.usedAt)) {
-      const freed = mayDelete() && usedAt < usedBefore && !holds.isHeld(digest) ? await this.forget(original) : 0
+    for (const [original, { usedAt }] of [...this.#known].sort(([, a], [, b]) => a.usedAt - b.usedAt)) {
+      const freed = this.#parts.mayDelete() && usedAt < usedBefore ? await this.forget(original) : 0
       if (freed > 0) return freed
     }
     return 0
@@ -131,6 +132,7 @@ export class DerivedBlobs implements SpareBlobs {
     // The record comes first, so that a crash leaves no blob that would outlive its original.
     await records.put([DIRECTORY, original], { format: 1, digest, size })
     this.#known.set(original, { digest, size, usedAt: now() })
+    this.#deleted.delete(digest)
     await incoming.commit()
     return true
   }

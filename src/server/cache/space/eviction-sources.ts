@@ -23,9 +23,10 @@ export interface OtherEvictions {
 
 /** Blobs that only use space that nothing else needs. */
 export interface SpareBlobs {
-  readonly bytes: number
-  /** Evicts one that is not being read, and returns its bytes, or 0. */
-  evict(options: { urgent: boolean }): Promise<number>
+  /** The bytes of evicted blobs that the disk frees as soon as their readers have finished. */
+  readonly almostFree: number
+  /** Evicts one, even if it is being read. Returns its bytes, or 0. */
+  evict(): Promise<number>
 }
 
 /** Where space can be freed, and in which order. Until the sources are set, nothing can be evicted. */
@@ -37,7 +38,7 @@ export class EvictionSources {
   /** Evicts from the first source that has something to evict. */
   readonly evict: Evict = async (options) => {
     const { others, spare } = this
-    const freed = spare && (await spare.evict(options))
+    const freed = spare && (await spare.evict())
     if (freed) return { freed, mayFreeMore: true, pinned: 0 }
     if (others === undefined) return await this.archives(options)
     const first = await others.first()

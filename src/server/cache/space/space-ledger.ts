@@ -127,8 +127,8 @@ export class SpaceLedger implements ReservationLedger {
   /** Reserves space only if that causes no eviction, and leaves as much again on the disk. @throws MirrorError `STORAGE_FAILED` */
   async reserveSpare(size: number): Promise<SpaceReservation | undefined> {
     const bytes = inBlocks(size)
+    await this.#refresh()
     const free = await this.diskFree()
-    if (this.limits.minFree !== undefined) this.#use = { ...this.#use, free }
     const isKnown = this.#isKnown || this.limits.maxSize === undefined
     if (!isKnown || this.#queue.size > 0 || free < 2 * bytes || this.#isHigh(bytes)) return undefined
     const reservation = new SpaceReservation(this, this.#made++)
@@ -205,7 +205,7 @@ export class SpaceLedger implements ReservationLedger {
 
   async #refresh(): Promise<void> {
     if (this.limits.minFree === undefined) return
-    const free = await this.#parts.diskFree()
+    const free = (this.#sources.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
     this.#use = { ...this.#use, free }
   }
 
@@ -296,14 +296,14 @@ export class SpaceLedger implements ReservationLedger {
     if (this.#trimming || !isKnown || !this.#isHigh()) return
     this.#trimming = true
     try {
-      // Spare blobs are never the reason to evict anything else, even while they are being read.
+      // Spare blobs are never the reason to evict anything else.
       const { spare } = this.#sources
-      while (spare && this.#isHigh() && (await spare.evict({ urgent: false })) > 0) await this.#refresh()
-      if (spare && !this.#isHigh(-spare.bytes)) return
+      while (spare && this.#isHigh() && (await spare.evict()) > 0) await this.#refresh()
+      if (!this.#isHigh()) return
       // Stops for waiting requests. After them, it is called again.
       for (let freed = 1; freed > 0 && this.#queue.size === 0 && !shutdown.aborted; ) {
         await this.#refresh()
-        const bytes = excess(waterMark(this.limits, 'low'), this.#use, -(spare?.bytes ?? 0))
+        const bytes = excess(waterMark(this.limits, 'low'), this.#use, 0)
         if (bytes <= 0) return
         freed = (await this.#sources.evict({ urgent: false, bytes })).freed
       }

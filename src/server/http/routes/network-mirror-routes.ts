@@ -1,5 +1,6 @@
 import { Hono } from 'hono'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { HOPS_HEADER } from '../../../terraform/protocol/hops.ts'
 import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
 import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
@@ -55,16 +56,19 @@ export function createNetworkMirrorRoutes(
       if (acceptsOnlyH1(userAgent)) await ensureH1(providers, view, { address, version }, call)
       const result = await providers.listPackages(view, { address, version }, call)
       const signed = signLink(context, formatReleaseName({ address, version }))
+      // Another mirror would keep a copy as if it were the publisher's archive.
+      const offered = call.hops.length === 0 ? copies : undefined
       const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
         const h1 = hashes.filter((hash) => hash.startsWith('h1:'))
-        const copyOf = h1.length > 0 && (await copies?.isReady(digest)) ? digest : undefined
+        const copyOf = h1.length > 0 && (await offered?.isReady(digest)) ? digest : undefined
         const url = archiveLink(address, version, platform, signed, copyOf)
         if (copyOf) return { platform, url, hashes: h1 }
         return { platform, url, hashes: prefersOnlyZh(userAgent) ? withoutRedundantH1(hashes) : hashes }
       })
       const document = { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) }
       // Copies come and go without a change of the release.
-      return sendDocument(context, document, copies ? undefined : documents, ['User-Agent'])
+      if (copies) return sendDocument(context, document, undefined, ['User-Agent', HOPS_HEADER])
+      return sendDocument(context, document, documents, ['User-Agent'])
     } catch (error) {
       // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
       // an empty document sends it on to the next source.

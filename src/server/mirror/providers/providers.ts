@@ -31,6 +31,8 @@ export interface ListedPackage {
   readonly digest: Sha256
   /** Always `zh:` first; then `h1:` where it is known. */
   readonly hashes: readonly PackageHash[]
+  /** Set until the origin has confirmed this platform. */
+  readonly derived?: true | undefined
 }
 
 /** A file in the checksums of a release. */
@@ -127,7 +129,8 @@ export class Providers {
         hasAllHashes = false
         hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
       }
-      packages.push({ platform: parsePlatform(name), digest: published.digest, hashes: hashesOf(published, computed) })
+      const { digest, derived } = published
+      packages.push({ platform: parsePlatform(name), digest, derived, hashes: hashesOf(published, computed) })
     }
     for (const [name, { digest }] of isSealed ? [] : inferred) {
       packages.push({ platform: parsePlatform(name), digest, hashes: [zipHash(digest)] })

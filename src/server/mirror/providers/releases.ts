@@ -1,6 +1,8 @@
+import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Flight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -43,6 +45,8 @@ export class Releases {
   readonly #parts: ReleasesParts
   readonly #recorder: ReleaseRecorder
   readonly #checks: ReleaseChecks
+  /** When the origin last failed to replace a derived document of each release. */
+  readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
 
   constructor(parts: ReleasesParts) {
     this.#parts = parts
@@ -119,17 +123,25 @@ export class Releases {
 
   /** Fetches the origin's own document of a package, if there is none yet. A derived one is used if the origin is slow or down. */
   async #withDocument(id: PackageId, { value, reason }: CacheResult<KnownRelease>, call: Call): Promise<KnownRelease> {
-    const { sources, cachedProviders, freshness } = this.#parts
+    const { sources, cachedProviders, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
     if (value.inferred.has(name)) return await this.#checks.getDocument(id, call)
     if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
     const { release, archives } = await cachedProviders.find(id)
     if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
+    const key = formatReleaseName(id)
+    if (isYoung(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
+    const known = (await this.#fetchUnlessDown(id, call)) ?? value
+    if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
+    return known
+  }
+
+  async #fetchUnlessDown(id: PackageId, call: Call): Promise<KnownRelease | undefined> {
     const fetching = this.#checks.getDocument(id, call)
-    if (await settledWithin(fetching, freshness().graceMs))
-      return await fetching.catch((error: unknown) => (isMirrorError(error) ? value : Promise.reject(error)))
+    if (await settledWithin(fetching, this.#parts.freshness().graceMs))
+      return await fetching.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     // One document that hangs is not an outage.
-    return (await this.#checks.isResponding(id, call)) ? await fetching : value
+    return (await this.#checks.isResponding(id, call)) ? await fetching : undefined
   }
 
   /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */

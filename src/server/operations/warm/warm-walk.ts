@@ -16,7 +16,7 @@ import { orRefuse, type WarmWork } from './warm-work.ts'
 
 export interface WarmWalkParts extends ModuleWalkParts {
   readonly choice: VersionChoice
-  readonly providers: Pick<Providers, 'listPackages'>
+  readonly providers: Pick<Providers, 'listPackages' | 'getDownload'>
   readonly view: View
 }
 
@@ -134,7 +134,13 @@ class WarmWalk {
 
   async #published(id: ReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
-    const { value } = await providers.listPackages(view, id, originCall(this.#work.signal))
-    return value.map(({ platform }) => platform)
+    const call = () => originCall(this.#work.signal)
+    let listed = await providers.listPackages(view, id, call())
+    const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
+    // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.
+    for (const { platform } of derived)
+      await providers.getDownload(view, { ...id, platform }, call()).catch(() => undefined)
+    if (derived.length > 0) listed = await providers.listPackages(view, id, call())
+    return listed.value.map(({ platform }) => platform)
   }
 }

@@ -436,11 +436,13 @@ describe('spare space', () => {
     expect(disk.evictions).toEqual([])
   })
 
-  it('causes no eviction in the background while its blobs are being read', async () => {
-    const disk = new FakeDisk({ maxSize: 100 * MB })
+  it('causes no other eviction while an evicted blob is still being read', async () => {
+    const disk = new FakeDisk({ minFree: 865 * MB })
     const evict = vi.fn(async () => NOTHING)
-    disk.ledger.evictBy(evict, { bytes: 5 * MB, evict: async () => 0 })
-    disk.store(98 * MB)
+    disk.ledger.evictBy(evict, { almostFree: 150 * MB, evict: async () => 0 })
+    disk.store(150 * MB)
+    await disk.ledger.look()
+    using _reservation = await disk.ledger.reserve()
     await settle()
     expect(evict).not.toHaveBeenCalled()
   })

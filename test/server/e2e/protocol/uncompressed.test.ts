@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
+import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
 import { sampleClients } from '../../../clients.ts'
 import { askAdmin } from '../../../fixtures/admin-client.ts'
 import { blobFile, sha256 } from '../../../fixtures/cached-archive.ts'
@@ -148,6 +149,37 @@ test('copies take only spare space, give way to each other when idle, and are ev
   expect(await digestAt(mirror, path)).toBe(digest)
   for (const version of ['1.0.0', '2.0.0', '9.0.0'])
     expect([(await listed(mirror, version)).isCopy, await outcomeOf(mirror, version)]).toEqual([false, 'hit'])
+})
+
+test('a copy that is being downloaded is evicted before any original, and its download finishes', async () => {
+  const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  let copy = ''
+  const wrapBlobs = (blobs: BlobStore) => ({
+    ...new FullDisk('put').wrap(blobs),
+    async open(digest: string) {
+      const blob = await blobs.open(digest)
+      if (digest === copy) {
+        reached.resolve()
+        await resumed.promise
+      }
+      return blob
+    },
+  })
+  await using mirror = await start({ maxSize: '3MB' }, { wrapBlobs })
+  await outcomeOf(mirror, '2.0.0')
+  const { path } = await use(mirror)
+  copy = await digestAt(mirror, path)
+  const downloading = digestAt(mirror, path)
+  await reached.promise
+  await outcomeOf(mirror, '9.0.0').finally(resumed.resolve)
+  expect([await downloading, await outcomeOf(mirror, '2.0.0')]).toEqual([copy, 'hit'])
+})
+
+test('another mirror gets the original at the same URL', async () => {
+  await using mirror = await start()
+  await use(mirror)
+  const { archives } = (await mirror.ask(`${BASE}1.0.0.json`, { headers: { [HOPS_HEADER]: 'other' } })).json()
+  expect(archives).toEqual((await mirror.version('acme/widget', '1.0.0')).json().archives)
 })
 
 test('a purge beside a derivation leaves no copy, and VERSION.json does not wait for either', async () => {

@@ -96,6 +96,28 @@ test.each([
   expect(Object.keys(await archives()).sort()).toEqual(platforms.filter((name) => name !== MAC))
 })
 
+test.each([404, 503])('an origin that responds with %i is not asked again for each client', async (status) => {
+  await cached()
+  origin.fault({ kind: 'download' }, { status })
+  await askDownload(mirror, provider, version, MAC)
+  const before = counts()
+  for (const each of platforms) expect((await askDownload(mirror, provider, version, each)).status).toBe(200)
+  expect(counts()).toEqual(before)
+  clock.advance(MINUTE)
+  await askDownload(mirror, provider, version, MAC)
+  expect(counts()).not.toEqual(before)
+})
+
+test('warming all platforms of a known release leaves out one that the origin lacks', async () => {
+  await cached()
+  origin.fault({ kind: 'download', platform: MAC }, { status: 404 })
+  const body = { providers: [{ source: `${HOST}/${provider}`, version }], platforms: ['*'] }
+  const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
+  await expect
+    .poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json)
+    .toMatchObject({ state: 'done', counts: { failed: 0, done: 4 } })
+})
+
 test('another platform installs after the key was rotated', async () => {
   await cached(SAME_BYTES)
   const { signature } = await publish({ ...SAME_BYTES, key: await createOriginKey() })
