@@ -115,7 +115,7 @@ test('warming all platforms of a known release leaves out one that the origin la
   const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
   await expect
     .poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json)
-    .toMatchObject({ state: 'done', progress: { total: 5, done: 4 } })
+    .toMatchObject({ state: 'done', progress: { total: 5 }, outcomes: { done: 4, held: 1 } })
 })
 
 test('another platform installs after the key was rotated', async () => {
