@@ -91,7 +91,10 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     async onDeleted(digest) {
       for (const computed of [derived, hashes, calls]) await computed.forget(assertSha256(digest))
     },
-    onReleased: () => space.ledger.poke(),
+    onReleased() {
+      space.ledger.poke()
+      hashes.resume()
+    },
     log,
   })
   const mayDelete = () => inventory.isComplete

@@ -8,7 +8,6 @@ import { HashRecord } from './release-record.ts'
 
 /** Hashing waits this long at most for an archive's transfers. A slower transfer is not limited by the CPU. */
 const MAX_DELAY_MS = 10_000
-const LOOK_MS = 50
 
 /** Computes the `h1:` hashes of a zip; `terraform/verify/h1-worker.ts` does this in a worker thread, one zip at a time. */
 export interface Hasher extends AsyncDisposable {
@@ -28,7 +27,7 @@ export class PackageHashes {
   readonly #running = new Map<string, Promise<void>>()
   readonly #isInUse: ((digest: Sha256) => boolean) | undefined
   /** Computations that no one waits for, each with the function that ends its delay. */
-  readonly #delayed = new Map<string, () => void>()
+  readonly #delayed = new Map<Sha256, () => void>()
   #closed = false
 
   constructor(parts: {
@@ -75,15 +74,20 @@ export class PackageHashes {
     const known = await this.find(digest)
     if (known !== undefined) return known
     this.ensure(digest, [], name)
-    this.#hurry(digest)
+    this.#delayed.get(digest)?.()
     await this.#running.get(digest)
     return (await this.find(digest)) ?? []
+  }
+
+  /** Starts the computations whose archives are no longer in use. */
+  resume(): void {
+    for (const [digest, start] of this.#delayed) if (!this.#isInUse?.(digest)) start()
   }
 
   /** Stops computing and closes the hasher. Missing hashes are computed when they are next needed. */
   async close(): Promise<void> {
     this.#closed = true
-    for (const digest of this.#delayed.keys()) this.#hurry(digest)
+    for (const start of this.#delayed.values()) start()
     await this.#hasher[Symbol.asyncDispose]()
     await Promise.allSettled(this.#running.values())
   }
@@ -92,18 +96,12 @@ export class PackageHashes {
   async #delay(digest: Sha256): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#delayed.set(digest, resolve)
-    for (let ms = 0; ms < MAX_DELAY_MS && this.#delayed.has(digest) && this.#isInUse?.(digest); ms += LOOK_MS)
-      await settledWithin(promise, LOOK_MS)
-    this.#delayed.delete(digest)
-  }
-
-  #hurry(digest: string): void {
-    this.#delayed.get(digest)?.()
+    await settledWithin(promise, MAX_DELAY_MS)
     this.#delayed.delete(digest)
   }
 
   async #compute(digest: Sha256, stated: readonly PackageHash[], name: string): Promise<void> {
-    await this.#delay(digest)
+    if (this.#isInUse?.(digest)) await this.#delay(digest)
     if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
     if (file === undefined) return

@@ -12,6 +12,7 @@ import {
   sha256,
   startWarmMirror,
   VERSION,
+  waitForH1,
 } from '../../../fixtures/cached-archive.ts'
 import { openDownload } from '../../../fixtures/download.ts'
 import { type LocalMirror, prepareFolder, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -76,6 +77,7 @@ async function cacheAndDamage(mirror: TestMirror, { damage }: Damage): Promise<D
   const release = await origin.publish({ provider, version: VERSION, platforms: [PLATFORM], archiveBytes: 1_000_000 })
   const archive = release.package(PLATFORM)
   assertRight(await askArchive(mirror, provider), archive)
+  await waitForH1(mirror, archive.sha256)
   await damage(blobFile(mirror, archive.sha256))
   origin.reset()
   return { provider, archive }

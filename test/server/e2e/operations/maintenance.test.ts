@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { askAdmin } from '../../../fixtures/admin-client.ts'
-import { sha256 } from '../../../fixtures/cached-archive.ts'
+import { sha256, waitForH1 } from '../../../fixtures/cached-archive.ts'
 import { spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { digestsIn, digestsOf } from '../../../fixtures/release-digests.ts'
@@ -82,6 +82,7 @@ describe('an operator', () => {
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     const { sha256: digest, body } = release.package('linux_amd64')
     const path = join(mirror.dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)
+    await waitForH1(mirror, digest)
     await rm(path)
     await writeFile(path, Buffer.alloc(body.size))
     const { json: job } = await askAdmin(mirror, '/verify', { method: 'POST', body: {} })

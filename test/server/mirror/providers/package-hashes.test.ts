@@ -63,7 +63,7 @@ describe('the h1 of an archive', () => {
   })
 
   it.each<[string, (fixture: Fixture) => unknown]>([
-    ['it ends', (fixture) => Object.assign(fixture, { isInUse: false })],
+    ['it ends', (fixture) => Object.assign(fixture, { isInUse: false }).hashes.resume()],
     ['someone needs the hash', ({ hashes }) => hashes.get(digest, 'acme/widget')],
     ['ten seconds have passed', () => vi.advanceTimersByTimeAsync(5_000)],
   ])('is not computed during a transfer, until %s', async (_, act) => {
@@ -72,10 +72,10 @@ describe('the h1 of an archive', () => {
     vi.useFakeTimers()
     onTestFinished(() => void vi.useRealTimers())
     fixture.hashes.ensure(digest, [], 'acme/widget')
+    fixture.hashes.resume()
     await vi.advanceTimersByTimeAsync(5_000)
     expect(opened).not.toHaveBeenCalled()
     await act(fixture)
-    await vi.advanceTimersByTimeAsync(100)
     vi.useRealTimers()
     await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
   })

@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
+import { askArchive, publishArchive, waitForH1 } from '../../../fixtures/cached-archive.ts'
+import { FullDisk } from '../../../fixtures/full-disk.ts'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../../../fixtures/origin/origin.ts'
+
+test('the first client has its bytes before the mirror reads the archive for its h1', async () => {
+  await using origin = await startOrigin()
+  const { sha256 } = await publishArchive(origin)
+  const events: string[] = []
+  const wrapBlobs = (blobs: BlobStore) => ({
+    ...new FullDisk('put').wrap(blobs),
+    async open(digest: string) {
+      const blob = await blobs.open(digest)
+      if (blob === undefined || events.includes('hash')) return blob
+      const read = blob.read.bind(blob)
+      blob.read = (...args) => read(...args).finally(() => events.push('send'))
+      return blob
+    },
+    localFile(digest: string) {
+      events.push('hash')
+      return blobs.localFile(digest)
+    },
+  })
+  await using mirror = await startMirror({ origin, wrapBlobs })
+  await askArchive(mirror)
+  await waitForH1(mirror, sha256)
+  expect(events.join()).toMatch(/^(?:send,)+hash$/)
+})
