@@ -5,9 +5,9 @@ import { parseJsonObject } from '../src/base/json.ts'
 import { isLoopbackUrl } from '../src/base/net/loopback.ts'
 import { fetchWhole } from '../src/client/http-request.ts'
 
-const DOWNLOAD_LIMIT_MS = 120_000
-/** During an upgrade, a replica may be stopping, or may have another release than the pinned one. */
-const RETRY_PAUSES_MS = [500, 1_000, 2_000]
+const DOWNLOAD_TIMEOUT_MS = 120_000
+/** During an upgrade, a replica may be stopping, or may run a different release than the pinned one. */
+const RETRY_DELAYS_MS = [500, 1_000, 2_000]
 
 interface DownloadOptions {
   /** Default: the public roots. */
@@ -16,7 +16,10 @@ interface DownloadOptions {
   readonly pin: string | undefined
 }
 
-/** Downloads the npm package with the mirror's command. @throws Error with what to do about it */
+/**
+ * Downloads the npm package of the `terramirror` command from the mirror.
+ * @throws Error with a remedy
+ */
 export async function downloadPackage(mirror: URL, options: DownloadOptions): ReturnType<typeof downloadOnce> {
   if (mirror.protocol === 'http:' && !isLoopbackUrl(mirror) && options.pin === undefined) {
     throw new Error('anyone on the network could replace the command; use an https URL, or set sha256')
@@ -32,14 +35,14 @@ export async function downloadPackage(mirror: URL, options: DownloadOptions): Re
           : 'If it has a private CA, set ca-file or ca-fingerprint'
         throw new Error(`${error.message}. ${remedy}`)
       }
-      if (attempt === RETRY_PAUSES_MS.length) throw error
-      await sleep(RETRY_PAUSES_MS[attempt])
+      if (attempt === RETRY_DELAYS_MS.length) throw error
+      await sleep(RETRY_DELAYS_MS[attempt])
     }
   }
 }
 
 async function downloadOnce(url: URL, { ca, pin }: DownloadOptions): Promise<{ archive: Buffer; sha256: string }> {
-  const { status, body } = await fetchWhole(url, { signal: AbortSignal.timeout(DOWNLOAD_LIMIT_MS) }, ca)
+  const { status, body } = await fetchWhole(url, { signal: AbortSignal.timeout(DOWNLOAD_TIMEOUT_MS) }, ca)
   if (status !== 200) {
     const reason = status === 401 ? undefined : parseJsonObject(body)?.error
     throw new Error(`${url} responded with HTTP ${status}: ${reason ?? 'check the URL, or upgrade the mirror'}`)

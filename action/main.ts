@@ -14,7 +14,7 @@ const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
 const VERSION_INPUT =
   /^input_((?:terraform|tf|(?:open)?tofu|terragrunt|tg)[-_]version.*|tool_versions|mise_toml|install_args)/
 const DIRECTORY_INPUTS = ['working-directory', 'working_directory', 'tg_dir']
-/** What YAML makes of 1.0, 1.10 and 1.20 without quotes. */
+/** YAML reads an unquoted 1.0, 1.10 or 1.20 as 1, 1.1 or 1.2. */
 const TRUNCATED_NUMBER = /^\d+(?:\.[12])?$/
 /** The setup actions use npm's syntax, in which `~> 1.9` ends before 1.10, and `<= 1.9` includes 1.9.8. */
 const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
@@ -22,7 +22,7 @@ const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
 async function run(): Promise<void> {
   const url = readUrl()
   rejectOtherVersionInputs()
-  const wanted = PROGRAMS.flatMap(readWantedProgram)
+  const requested = PROGRAMS.flatMap(readRequestedProgram)
   const ca = await findPrivateCa(url, {
     caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
@@ -32,19 +32,19 @@ async function run(): Promise<void> {
   const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
   const command = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
   process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
-  installPrograms(wanted, command, url)
-  await tellRunner('GITHUB_PATH', command.bin)
-  await tellRunner('GITHUB_ENV', `TERRAMIRROR_URL=${url}`)
-  await tellRunner('GITHUB_OUTPUT', `sha256=${sha256}`)
+  installPrograms(requested, command, url)
+  await appendToRunnerFile('GITHUB_PATH', command.bin)
+  await appendToRunnerFile('GITHUB_ENV', `TERRAMIRROR_URL=${url}`)
+  await appendToRunnerFile('GITHUB_OUTPUT', `sha256=${sha256}`)
 }
 
-function installPrograms(wanted: string[], { bin, program }: { bin: string; program: string }, url: URL): void {
-  if (wanted.length === 0) return
-  const { status } = spawnSync(process.execPath, [program, 'install', '--dir', bin, ...wanted], {
+function installPrograms(requested: string[], { bin, program }: { bin: string; program: string }, url: URL): void {
+  if (requested.length === 0) return
+  const { status } = spawnSync(process.execPath, [program, 'install', '--dir', bin, ...requested], {
     env: { ...env, TERRAMIRROR_URL: url.href, PATH: [bin, env.PATH].join(delimiter) },
     stdio: ['ignore', 'inherit', 'inherit'],
   })
-  if (status !== 0) throw new Error(`cannot install ${wanted.join(', ')}; the reason is in the lines above`)
+  if (status !== 0) throw new Error(`cannot install ${requested.join(', ')}; the reason is in the lines above`)
 }
 
 function readInput(name: string): string | undefined {
@@ -58,7 +58,7 @@ function readUnlessNone(name: string): string | undefined {
   return value === 'none' ? undefined : value
 }
 
-/** A runner only warns about an input that the action does not have, so the job would go on with the image's program. */
+/** A runner only warns about an unknown input, so the job would continue with the program from its image. */
 function rejectOtherVersionInputs(): void {
   const own = PROGRAMS.map((name) => `${name}-version`)
   const inputs = Object.keys(env).flatMap((name) => VERSION_INPUT.exec(name.toLowerCase())?.[1] ?? [])
@@ -68,7 +68,7 @@ function rejectOtherVersionInputs(): void {
   throw new Error(`${other} is not an input of this action, so its program would not be installed; ${remedy}`)
 }
 
-function readWantedProgram(name: string): string[] {
+function readRequestedProgram(name: string): string[] {
   const version = readUnlessNone(`${name}-version`)
   if (version === undefined) return []
   const directory = DIRECTORY_INPUTS.find(readInput)
@@ -113,7 +113,7 @@ function requireVariable(name: string): string {
 }
 
 /** The runner reads the file that this variable names when the step ends. */
-function tellRunner(variable: string, line: string): Promise<void> {
+function appendToRunnerFile(variable: string, line: string): Promise<void> {
   return appendFile(requireVariable(variable), line + EOL)
 }
 

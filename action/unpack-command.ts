@@ -5,7 +5,7 @@ import { gunzipSync } from 'node:zlib'
 import { INSTALLED_MIRROR_FILES } from '../src/base/runtime/installed-mirror.ts'
 
 interface UnpackOptions {
-  /** The command gets a new directory in this one. */
+  /** The command is unpacked into a new subdirectory of this directory. */
   readonly parent: string
   /** The mirror, as this runner reaches it. */
   readonly url: URL
@@ -20,7 +20,7 @@ interface UnpackOptions {
 export async function unpackCommand(archive: Buffer, { parent, url, ca = [] }: UnpackOptions) {
   const root = await mkdtemp(join(parent, 'terramirror-'))
   const [lib, bin] = [join(root, 'lib'), join(root, 'bin')]
-  // No path is an argument, because the tar of Git for Windows takes "D:" for a host.
+  // The arguments contain no path, because the tar of Git for Windows treats "D:" as a host.
   execFileSync('tar', ['-xof', '-'], { cwd: root, input: gunzipSync(archive), stdio: 'pipe' })
   await rename(join(root, 'package'), lib)
   await writeFile(join(lib, INSTALLED_MIRROR_FILES.url), url.href)

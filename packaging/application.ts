@@ -7,29 +7,29 @@ import { createSbom, type SbomSubject } from './sbom.ts'
 
 /** The project's `package.json`. */
 interface Manifest extends SbomSubject {
-  /** What npm packs: files and folders. */
+  /** The files and directories that npm packs. */
   readonly files: readonly string[]
 }
 
-/** What `writeApplication` wrote. */
+/** The result of `writeApplicationDirectory`. */
 export interface Application {
   readonly manifest: SbomSubject
-  /** Folders of the packages in it, bundled or not, from the project's folder; sorted. */
+  /** The sorted directories of its packages, bundled or not, relative to the project root. */
   readonly packages: readonly string[]
 }
 
 /**
- * Writes all that a Node.js needs to run the program, and what must go with it, into `folder`, which is emptied first:
+ * Empties `directory`, and writes everything that Node.js needs to run the program, with the accompanying files:
  *
- *     dist/          the bundle; dist/terramirror.js is what to start
+ *     dist/          the bundle; dist/terramirror.js is the entry point
  *     node_modules/  the packages that are not bundled
- *     docs/          the pages that the mirror hands out to people, and what they point to
+ *     docs/          the manual that the mirror serves, and the files that it links to
  *     package.json   name and version
  *     LICENSE, THIRD-PARTY-LICENSES.txt
  *     sbom.cdx.json  the packages in it (CycloneDX)
  */
-export async function writeApplication(folder: string): Promise<Application> {
-  const target = resolve(folder)
+export async function writeApplication(directory: string): Promise<Application> {
+  const target = resolve(directory)
   await rm(target, { recursive: true, force: true })
   await mkdir(target, { recursive: true })
   const manifest = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8')) as Manifest
@@ -43,14 +43,14 @@ export async function writeApplication(folder: string): Promise<Application> {
   const packages = [...bundle.packages, ...UNBUNDLED.map((each) => `node_modules/${each}`)].sort()
   const gpl = await readFile(join(PROJECT, 'packaging/files/GPL-3.0.txt'), 'utf8')
   await cp(join(PROJECT, 'LICENSE'), join(target, 'LICENSE'))
-  await copyPages(target, manifest.files)
+  await copyDocumentation(target, manifest.files)
   await writeFile(join(target, 'THIRD-PARTY-LICENSES.txt'), `${collectLicences(packages)}${gpl}`)
   await writeFile(join(target, 'sbom.cdx.json'), createSbom(manifest, packages))
   return { manifest, packages }
 }
 
-/** The documentation, and what it points to, so that no link of it is dead: what npm packs besides the program. */
-async function copyPages(target: string, packed: readonly string[]): Promise<void> {
+/** Copies everything that npm packs besides the program: the documentation, and the files that it links to. */
+async function copyDocumentation(target: string, packed: readonly string[]): Promise<void> {
   for (const path of ['README.md', ...packed.filter((name) => name !== 'dist')]) {
     await cp(join(PROJECT, path), join(target, path), { recursive: true })
   }
@@ -62,7 +62,7 @@ async function copyPackage(name: string, target: string): Promise<void> {
 }
 
 if (import.meta.main) {
-  const [folder] = process.argv.slice(2)
-  if (folder === undefined) throw new Error(`usage: node packaging/${basename(import.meta.filename)} FOLDER`)
-  await writeApplication(folder)
+  const [directory] = process.argv.slice(2)
+  if (directory === undefined) throw new Error(`usage: node packaging/${basename(import.meta.filename)} FOLDER`)
+  await writeApplication(directory)
 }

@@ -10,21 +10,21 @@ import { PROJECT } from './bundle.ts'
 
 const GZIP_HEADER_BYTES = 10
 
-/** What to pack. */
 export interface ArchiveOptions {
   readonly parent: string
-  /** A folder in `parent`, and the one at the top of the archive. */
+  /** The subdirectory of `parent` to pack, which becomes the archive's top-level directory. */
   readonly name: string
-  /** Time of every entry, in seconds. */
+  /** The modification time of every entry, in seconds. */
   readonly time: number
-  /** How hard gzip tries: 1 to 9. */
+  /** The gzip compression level, from 1 to 9. */
   readonly level?: number
 }
 
 /**
- * Packs the folder `name` inside `parent` into the gzipped tar `file`. Equal files give equal bytes: sorted, owned by
- * root, with plain modes and one time, packed by the zlib of this Node.js. Needs GNU tar.
- * @throws Error with what tar said
+ * Packs the directory `name` in `parent` into the gzipped tar `file`. The same files always produce the same bytes:
+ * entries are sorted and owned by root, have normalized modes and times, and are compressed by the zlib of this
+ * Node.js. Requires GNU tar.
+ * @throws Error with tar's error output
  */
 export async function writeArchive(file: string, { parent, name, time, level = 6 }: ArchiveOptions): Promise<void> {
   const tar = spawn('tar', [
@@ -32,23 +32,23 @@ export async function writeArchive(file: string, { parent, name, time, level = 6
     ...['--mode=u=rwX,go=rX', `--mtime=@${time}`, '--directory', parent, name],
   ])
   const ended = once(tar, 'close')
-  let complaint = ''
+  let stderr = ''
   tar.stderr.on('data', (text) => {
-    complaint += text
+    stderr += text
   })
-  await pipeline(tar.stdout, createGzip({ level }), new PlainHeader(), createWriteStream(file))
+  await pipeline(tar.stdout, createGzip({ level }), new GzipHeaderNormalizer(), createWriteStream(file))
   const [code] = await ended
-  if (code !== 0) throw new Error(`tar ended with ${code}: ${complaint}`)
+  if (code !== 0) throw new Error(`tar ended with ${code}: ${stderr}`)
 }
 
-/** A gzip file begins with a time and the kind of machine that made it (RFC 1952, 2.3.1): neither is ours to tell. */
-class PlainHeader extends Transform {
+/** Clears the timestamp and the operating system in a gzip header (RFC 1952, 2.3.1). */
+class GzipHeaderNormalizer extends Transform {
   #position = 0
 
   override _transform(chunk: Buffer, _encoding: BufferEncoding, done: TransformCallback): void {
     for (let at = 4; at < GZIP_HEADER_BYTES; at++) {
       const inChunk = at - this.#position
-      // 255 is "unknown machine".
+      // 255 means "unknown operating system".
       if (inChunk >= 0 && inChunk < chunk.length) chunk[inChunk] = at === 9 ? 255 : 0
     }
     this.#position += chunk.length
@@ -56,7 +56,7 @@ class PlainHeader extends Transform {
   }
 }
 
-/** The time that all files of a package get, in seconds: `SOURCE_DATE_EPOCH`, else that of the last commit. */
+/** The timestamp for all files of a package, in seconds: `SOURCE_DATE_EPOCH`, or else the time of the last commit. */
 export async function findBuildTime(env: Readonly<Record<string, string | undefined>>): Promise<number> {
   const given = env.SOURCE_DATE_EPOCH
   if (given !== undefined && !/^\d{1,11}$/.test(given)) throw new Error('SOURCE_DATE_EPOCH is not a number of seconds')

@@ -6,10 +6,9 @@ import { type Plugin, rolldown } from 'rolldown'
 import { UNBUNDLED } from '../src/base/runtime/unbundled.ts'
 import { findCommit } from './commit.ts'
 
-/** The project's folder. */
 export const PROJECT = fileURLToPath(new URL('..', import.meta.url))
 
-/** What `terramirror --version` tells besides the version. */
+/** Contains the commit that `terramirror --version` prints after the version. */
 const COMMIT_FILE = 'commit.txt'
 
 /** The shell scripts with which a mirror installs the command on its clients. */
@@ -25,64 +24,67 @@ const PROGRAMS = [
   'src/terraform/hcl/yaml-parser.ts',
 ]
 
-/** An `import` of node:http reads all of its exports, and the one for WebSocket loads a whole HTTP client in 30 ms or more. */
+/** Importing node:http reads all its exports, and `WebSocket` loads a whole HTTP client, which takes 30 ms or more. */
 const REQUIRE_HTTP: Plugin = {
   name: 'require-http',
   resolveId: (id, _, { kind }) => (id === 'node:http' && kind === 'import-statement' ? '\0http' : undefined),
   load: (id) => (id === '\0http' ? "module.exports = require('node:http')" : undefined),
 }
 
-/** What a bundle was made from. */
 export interface Bundle {
-  /** Folders of the packages whose code is in it, from the project's folder: `node_modules/zod`, sorted. */
+  /** The sorted directories of the bundled packages, relative to the project root, such as `node_modules/zod`. */
   readonly packages: readonly string[]
 }
 
 /**
- * Writes the program with what it imports into `folder`, which is emptied first. Its parent must hold `package.json`,
- * for the version, and the packages that are not in it. `also`: files of more programs that share its code. See
+ * Empties `directory`, and bundles the program into it. The parent directory must contain `package.json`, for the
+ * version, and the unbundled packages. `also` lists more entry points that share the program's code. See
  * docs/internals/adr/0007-one-bundle.md.
- * @throws Error of rolldown, with the place in the sources
+ * @throws Error from rolldown, with the source location
  */
-export async function writeBundle(folder: string, { also = [] }: { also?: readonly string[] } = {}): Promise<Bundle> {
+export async function writeBundle(
+  directory: string,
+  { also = [] }: { also?: readonly string[] } = {},
+): Promise<Bundle> {
   await using build = await rolldown({
     cwd: PROJECT,
     input: Object.fromEntries(
-      ['src/terramirror.ts', ...PROGRAMS, ...findThreads(), ...also].map((file) => [basename(file, '.ts'), file]),
+      ['src/terramirror.ts', ...PROGRAMS, ...findWorkerFiles(), ...also].map((file) => [basename(file, '.ts'), file]),
     ),
     platform: 'node',
     external: [...UNBUNDLED],
     plugins: [REQUIRE_HTTP],
   })
   const { output } = await build.write({
-    dir: resolve(folder),
+    dir: resolve(directory),
     cleanDir: true,
-    // All in one folder: the sources find their neighbours by `import.meta.url`.
+    // All files go into one directory, because they find each other through `import.meta.url`.
     entryFileNames: '[name].js',
     chunkFileNames: '[name].js',
     sourcemap: true,
     sourcemapExcludeSources: true,
-    // The same wherever the bundle is written.
+    // Makes the paths independent of where the bundle is written.
     sourcemapPathTransform: (source, mapFile) => `../${relative(PROJECT, resolve(mapFile, '..', source))}`,
-    // V8 holds a text with one other character in it in twice the memory.
+    // V8 needs twice the memory for a source text that has even one wide character.
     charset: 'ascii',
     comments: { legal: true, annotation: false, jsdoc: false },
   })
-  for (const [name, source] of Object.entries(SCRIPTS)) await copyFile(join(PROJECT, source), join(folder, name))
+  for (const [name, source] of Object.entries(SCRIPTS)) await copyFile(join(PROJECT, source), join(directory, name))
   const commit = await findCommit(PROJECT)
-  if (commit !== undefined) await writeFile(join(resolve(folder), COMMIT_FILE), commit)
+  if (commit !== undefined) await writeFile(join(resolve(directory), COMMIT_FILE), commit)
   const modules = output.flatMap((file) => (file.type === 'chunk' ? Object.keys(file.modules) : []))
-  return { packages: [...new Set(modules.flatMap(packageOf))].sort() }
+  return { packages: [...new Set(modules.flatMap(findPackageDirectory))].sort() }
 }
 
-/** Files that run as threads, so no import leads to them. */
-function findThreads(): string[] {
+/** Finds the entry points of worker threads, which no file imports. */
+function findWorkerFiles(): string[] {
   const files = globSync('src/**/*-worker.ts', { cwd: PROJECT }).sort()
   return files.filter((file) => readFileSync(join(PROJECT, file), 'utf8').includes('parentPort'))
 }
 
-function packageOf(moduleId: string): string[] {
-  // `node_modules` may be a link to another place.
-  const [folder] = /node_modules\/(?:.*\/node_modules\/)?(?:@[^/]+\/)?[^/]+/.exec(moduleId.split(sep).join('/')) ?? []
-  return folder === undefined ? [] : [folder]
+function findPackageDirectory(moduleId: string): string[] {
+  // `node_modules` may be a symbolic link.
+  const [directory] =
+    /node_modules\/(?:.*\/node_modules\/)?(?:@[^/]+\/)?[^/]+/.exec(moduleId.split(sep).join('/')) ?? []
+  return directory === undefined ? [] : [directory]
 }

@@ -7,7 +7,7 @@ const QUANTITY = { type: ['string', 'integer'], pattern: '^([0-9]*\\.?[0-9]+([KM
 const FLAG = { type: 'boolean' }
 const OBJECT = { type: 'object' }
 
-/** The values whose default does not tell what they may be, or that have no default. */
+/** Values that have no default, or whose schema cannot be derived from their default. */
 const SPECIAL_VALUES: Readonly<Record<string, JsonSchema>> = {
   mode: { enum: ['standalone', 'fleet', 'sidecar'] },
   replicaCount: COUNT,
@@ -41,7 +41,7 @@ const SPECIAL_VALUES: Readonly<Record<string, JsonSchema>> = {
 }
 
 /**
- * The schema of the Helm chart's values, from the content of its `values.yaml`. A value has the type of its default, and a map
+ * Derives the schema of the Helm chart's values from its `values.yaml`. A value has the type of its default, and a map
  * with defaults accepts no other keys.
  */
 export function createChartSchema(defaults: object): JsonSchema {

@@ -3,16 +3,17 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 
 /**
- * The commit that the clone in `folder` is at: twelve digits, and `-dirty` if files differ from it. Where there is no
- * clone, as in the build of an image, `REVISION` of the environment names it. Undefined if neither does.
+ * The current commit of the clone in `directory`: twelve digits, plus `-dirty` if there are uncommitted changes.
+ * Without a clone, as in an image build, it comes from the environment variable `REVISION`. Undefined if neither is
+ * available.
  */
-export async function findCommit(folder: string): Promise<string | undefined> {
+export async function findCommit(directory: string): Promise<string | undefined> {
   const describe = ['describe', '--always', '--abbrev=12', '--exclude=*', '--dirty']
   try {
-    // Never that of a repository around this folder.
-    const { stdout } = await promisify(execFile)('git', ['--git-dir', join(folder, '.git'), ...describe], {
-      cwd: folder,
-      // A build must not stand in the way of somebody who commits.
+    // `--git-dir` stops git from using an enclosing repository.
+    const { stdout } = await promisify(execFile)('git', ['--git-dir', join(directory, '.git'), ...describe], {
+      cwd: directory,
+      // A build must not block a concurrent commit.
       env: { ...process.env, GIT_OPTIONAL_LOCKS: '0' },
     })
     return stdout.trim()

@@ -2,9 +2,9 @@ import { z } from 'zod'
 import { withHostMaps } from '../src/config/load.ts'
 import { createSections } from '../src/config/schema.ts'
 
-/*
- * The JSON Schema of the configuration file. It describes what people write, before placeholders are replaced, so it must
- * accept everything that the mirror accepts. Checks that it cannot express are left to the mirror.
+/**
+ * The JSON Schema of the configuration file. It describes the file before placeholders are replaced, and must accept
+ * everything that the mirror accepts. Checks that it cannot express are left to the mirror.
  */
 
 /** A JSON Schema (draft 7). Patterns must also be valid in Go, for Helm. */
@@ -33,7 +33,7 @@ const FORMS_BY_KIND: Readonly<Record<string, Form[]>> = {
   URL: [text('[\\s\\S]*:[\\s\\S]*')],
 }
 
-/** If `z.preprocess` converts a sample to another type, the form beside it is accepted too. The widest forms come first. */
+/** If `z.preprocess` converts a sample to another type, the sample's form is accepted too. Widest forms first. */
 const SAMPLES: readonly (readonly [unknown, Form])[] = [
   ['text', { type: 'string' }],
   ['1', text('[0-9]+')],
@@ -117,7 +117,7 @@ function numberForm({ minValue, maxValue }: z.ZodNumber): Form {
   return { type: 'number', minimum: limit(minValue), maximum: limit(maxValue) }
 }
 
-/** Words may have any case, which takes a pattern. The `enum` beside it is for completion and for readable errors. */
+/** Keywords are case-insensitive, which requires a pattern. The `enum` is for completion and readable errors. */
 function wordForms(values: readonly unknown[], aliases: readonly string[]): Form[] {
   const words = values.filter((value) => typeof value === 'string')
   const spellings = { anyOf: [{ enum: words }, text(anyCase([...words, ...aliases]))] }

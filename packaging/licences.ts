@@ -3,26 +3,26 @@ import { join } from 'node:path'
 import { PROJECT } from './bundle.ts'
 import { findLocked, nameOf } from './lock-file.ts'
 
-const LICENCE_FILE = /^(licen[cs]e|copying|notice|authors)\b/i
+const LICENSE_FILE = /^(licen[cs]e|copying|notice|authors)\b/i
 
 /**
- * The licence texts of packages (folders such as `node_modules/zod`), one after the other.
- * @throws Error for a package without one: it must not be in what we give away
+ * Concatenates the license texts of packages, given as directories such as `node_modules/zod`.
+ * @throws Error if a package has no license text, because we must not distribute it
  */
 export function collectLicences(packages: readonly string[]): string {
   return packages
-    .map((folder) => {
-      const { version, license } = findLocked(folder)
-      const texts = findTexts(folder).map((file) => readFileSync(file, 'utf8').trim())
-      return `${'='.repeat(80)}\n${nameOf(folder)} ${version} (${license})\n\n${texts.join('\n\n')}\n\n`
+    .map((directory) => {
+      const { version, license } = findLocked(directory)
+      const texts = findLicenseFiles(directory).map((file) => readFileSync(file, 'utf8').trim())
+      return `${'='.repeat(80)}\n${nameOf(directory)} ${version} (${license})\n\n${texts.join('\n\n')}\n\n`
     })
     .join('')
 }
 
-function findTexts(folder: string): string[] {
-  const names = readdirSync(join(PROJECT, folder)).filter((name) => LICENCE_FILE.test(name))
-  if (names.length > 0) return names.sort().map((name) => join(PROJECT, folder, name))
-  const ours = `packaging/files/${nameOf(folder).replace('/', '+')}.licence.txt`
+function findLicenseFiles(directory: string): string[] {
+  const names = readdirSync(join(PROJECT, directory)).filter((name) => LICENSE_FILE.test(name))
+  if (names.length > 0) return names.sort().map((name) => join(PROJECT, directory, name))
+  const ours = `packaging/files/${nameOf(directory).replace('/', '+')}.licence.txt`
   if (existsSync(join(PROJECT, ours))) return [join(PROJECT, ours)]
-  throw new Error(`${folder} has no licence text; find out which licence applies and write ${ours}`)
+  throw new Error(`${directory} has no licence text; find out which licence applies and write ${ours}`)
 }

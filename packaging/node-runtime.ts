@@ -6,56 +6,56 @@ import { promisify } from 'node:util'
 import { PROJECT } from './bundle.ts'
 import { findLocked } from './lock-file.ts'
 
-/** What Node.js calls the processor. */
+/** The CPU architecture, as Node.js names it. */
 export type Architecture = 'x64' | 'arm64'
 
-/** The package that Node.js comes in, as a folder of the project. */
+/** The directory of the npm package that contains Node.js, relative to the project root. */
 export function nodePackage(architecture: Architecture): string {
   return `node_modules/node-linux-${architecture}`
 }
 
 /**
- * Writes `bin/node` and its `LICENSE` into `folder`: the version of the lock file, as npm verified it. If it is not
- * installed, because this machine has another processor, npm fetches it.
- * @throws Error of npm, or if what is installed is not what the lock file says
+ * Writes `bin/node` and its `LICENSE` into `directory`, in the lock file's version, as verified by npm. If the package
+ * is not installed because this machine has a different architecture, npm downloads it.
+ * @throws Error from npm, or if the installed version differs from the lock file
  */
-export async function writeNodeRuntime(architecture: Architecture, folder: string): Promise<void> {
+export async function writeNodeRuntime(architecture: Architecture, directory: string): Promise<void> {
   const installed = join(PROJECT, nodePackage(architecture))
-  if (process.arch === architecture && (await versionOf(installed)) !== undefined) {
-    return copyRuntime(installed, architecture, folder)
+  if (process.arch === architecture && (await readPackageVersion(installed)) !== undefined) {
+    return copyRuntime(installed, architecture, directory)
   }
-  const place = await mkdtemp(join(tmpdir(), 'terramirror-node-'))
+  const tempDirectory = await mkdtemp(join(tmpdir(), 'terramirror-node-'))
   try {
-    await install(architecture, place)
-    await copyRuntime(join(place, nodePackage(architecture)), architecture, folder)
+    await install(architecture, tempDirectory)
+    await copyRuntime(join(tempDirectory, nodePackage(architecture)), architecture, directory)
   } finally {
-    await rm(place, { recursive: true, force: true })
+    await rm(tempDirectory, { recursive: true, force: true })
   }
 }
 
-async function copyRuntime(source: string, architecture: Architecture, folder: string): Promise<void> {
+async function copyRuntime(source: string, architecture: Architecture, directory: string): Promise<void> {
   const { version } = findLocked(nodePackage(architecture))
-  const found = await versionOf(source)
+  const found = await readPackageVersion(source)
   if (found !== version) throw new Error(`${source} has version ${found}, the lock file wants ${version}: run npm ci`)
-  await mkdir(join(folder, 'bin'), { recursive: true })
-  for (const file of ['bin/node', 'LICENSE']) await cp(join(source, file), join(folder, file), { dereference: true })
+  await mkdir(join(directory, 'bin'), { recursive: true })
+  for (const file of ['bin/node', 'LICENSE']) await cp(join(source, file), join(directory, file), { dereference: true })
 }
 
-async function versionOf(folder: string): Promise<string | undefined> {
-  const text = await readFile(join(folder, 'package.json'), 'utf8').catch(() => undefined)
+async function readPackageVersion(directory: string): Promise<string | undefined> {
+  const text = await readFile(join(directory, 'package.json'), 'utf8').catch(() => undefined)
   return text === undefined ? undefined : (JSON.parse(text) as { version: string }).version
 }
 
-/** One package alone, by the integrity that our lock file has for it. */
-async function install(architecture: Architecture, place: string): Promise<void> {
-  const folder = nodePackage(architecture)
-  const locked = findLocked(folder)
-  // Only of optional ones does npm take those for another processor.
+/** Installs only this package, verified against the integrity hash in our lock file. */
+async function install(architecture: Architecture, tempDirectory: string): Promise<void> {
+  const directory = nodePackage(architecture)
+  const locked = findLocked(directory)
+  // npm installs a package for another architecture only as an optional dependency.
   const optionalDependencies = { [`node-linux-${architecture}`]: locked.version }
   const manifest = { name: 'node-runtime', version: '0.0.0', optionalDependencies }
-  const lockFile = { ...manifest, lockfileVersion: 3, packages: { '': manifest, [folder]: locked } }
-  await writeFile(join(place, 'package.json'), JSON.stringify(manifest))
-  await writeFile(join(place, 'package-lock.json'), JSON.stringify(lockFile))
+  const lockFile = { ...manifest, lockfileVersion: 3, packages: { '': manifest, [directory]: locked } }
+  await writeFile(join(tempDirectory, 'package.json'), JSON.stringify(manifest))
+  await writeFile(join(tempDirectory, 'package-lock.json'), JSON.stringify(lockFile))
   const options = [
     '--loglevel',
     'error',
@@ -67,5 +67,5 @@ async function install(architecture: Architecture, place: string): Promise<void>
     '--cpu',
     architecture,
   ]
-  await promisify(execFile)('npm', ['ci', ...options], { cwd: place })
+  await promisify(execFile)('npm', ['ci', ...options], { cwd: tempDirectory })
 }

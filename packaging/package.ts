@@ -17,20 +17,20 @@ const COPIED: Readonly<Record<string, string>> = {
   'deploy/systemd/terramirror.service': 'systemd/terramirror.service',
 }
 
-/** A package to write. */
 export interface PackageOptions {
   readonly architecture: Architecture
-  /** Where the archive goes; made if it is not there. */
+  /** The output directory. It is created if necessary. */
   readonly folder: string
-  /** Time of every file in it, in seconds. */
+  /** The modification time of every file, in seconds. */
   readonly time: number
-  /** How hard gzip tries; default 6. */
+  /** The gzip compression level. Default: 6. */
   readonly level?: number
 }
 
 /**
- * Writes `terramirror-VERSION-linux-ARCHITECTURE.tar.gz`: Node.js, the program, and what must go with it. Unpacked, it
- * runs on a machine that has neither Node.js nor npm nor a network. See docs/install.md. Resolves to the file.
+ * Writes `terramirror-VERSION-linux-ARCHITECTURE.tar.gz`, with Node.js, the program and the accompanying files. It runs
+ * on a machine without Node.js, npm or a network. See docs/install.md.
+ * @returns the path of the file
  */
 export async function writePackage({ architecture, folder, ...options }: PackageOptions): Promise<string> {
   const parent = await mkdtemp(join(tmpdir(), 'terramirror-package-'))
@@ -55,7 +55,7 @@ export async function writePackage({ architecture, folder, ...options }: Package
   }
 }
 
-/** A line for each file below, as `sha256sum --check` reads it; sorted. */
+/** Returns a line in the format of `sha256sum --check` for each file under `root`, sorted by path. */
 export async function sumUp(root: string): Promise<string> {
   const entries = await readdir(root, { recursive: true, withFileTypes: true })
   const files = entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name))
@@ -64,30 +64,30 @@ export async function sumUp(root: string): Promise<string> {
   return lines.join('')
 }
 
-/** `npm run package [-- x64 arm64]`: into `build`, with their `SHA256SUMS`. */
-async function main(wanted: readonly string[]): Promise<void> {
-  if (wanted.some((name) => !(ARCHITECTURES as readonly string[]).includes(name))) {
+/** `npm run package [-- x64 arm64]`: writes the packages and their `SHA256SUMS` to `build`. */
+async function main(requested: readonly string[]): Promise<void> {
+  if (requested.some((name) => !(ARCHITECTURES as readonly string[]).includes(name))) {
     process.stderr.write(
       `usage: npm run package [-- ${ARCHITECTURES.join(' ')}]\nWrites build/terramirror-VERSION-linux-ARCHITECTURE.tar.gz\n`,
     )
-    process.exitCode = wanted.includes('--help') ? 0 : 2
+    process.exitCode = requested.includes('--help') ? 0 : 2
     return
   }
-  const folder = join(PROJECT, 'build')
+  const directory = join(PROJECT, 'build')
   const time = await findBuildTime(process.env)
   for (const architecture of ARCHITECTURES) {
-    if (wanted.length > 0 && !wanted.includes(architecture)) continue
-    const file = await writePackage({ architecture, folder, time })
+    if (requested.length > 0 && !requested.includes(architecture)) continue
+    const file = await writePackage({ architecture, folder: directory, time })
     process.stdout.write(`${relative(process.cwd(), file)}\n`)
   }
-  // With those that an earlier run left: what is there has its line.
-  await writeFile(join(folder, 'SHA256SUMS'), await sumUpArchives(folder))
+  // Also lists the archives that an earlier run left.
+  await writeFile(join(directory, 'SHA256SUMS'), await computeArchiveChecksums(directory))
 }
 
-async function sumUpArchives(folder: string): Promise<string> {
-  const names = (await readdir(folder)).filter((name) => name.endsWith('.tar.gz')).sort()
+async function computeArchiveChecksums(directory: string): Promise<string> {
+  const names = (await readdir(directory)).filter((name) => name.endsWith('.tar.gz')).sort()
   const lines: string[] = []
-  for (const name of names) lines.push(`${await sha256Of(join(folder, name))}  ${name}\n`)
+  for (const name of names) lines.push(`${await sha256Of(join(directory, name))}  ${name}\n`)
   return lines.join('')
 }
 

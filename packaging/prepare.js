@@ -12,9 +12,10 @@ const OLDEST_NODE = 24
 const { npm_config_global: _global, npm_config_location: _location, ...env } = process.env
 
 /**
- * Before npm packs a git dependency, it runs `npm install` in the clone. That command inherits `--global` (npm/cli#8440),
- * so it installs no tools, and links the temporary clone in place of the directory that the outer npm is about to fill.
- * @returns whether that is what called this script; the outer npm then calls it again
+ * Before npm packs a git dependency, it runs `npm install` in the clone. That command inherits `--global`
+ * (npm/cli#8440), so it installs no tools, and links the temporary clone in place of the directory that the outer npm
+ * is about to fill.
+ * @returns whether that inner command called this script. If so, the outer npm calls it again.
  */
 function undoGlobalLink() {
   if (!env._PACOTE_NO_PREPARE_) return false
@@ -27,7 +28,7 @@ function undoGlobalLink() {
   return true
 }
 
-function tell(message) {
+function printNotice(message) {
   const line = `terramirror: ${message}\n`
   if (env.npm_config_loglevel !== 'silent') process.stderr.write(line)
   // While it installs a dependency, npm hides the output of scripts.
@@ -57,19 +58,19 @@ function checkNode() {
   }
   const nodeOfNpm = Number(/\bnode\/v(\d+)/.exec(env.npm_config_user_agent ?? '')?.[1])
   if (nodeOfNpm < OLDEST_NODE && ['ci', 'install'].includes(env.npm_command))
-    tell(`you can ignore npm's EBADENGINE warnings, because Terramirror runs on its own Node.js ${OLDEST_NODE}`)
+    printNotice(`you can ignore npm's EBADENGINE warnings, because Terramirror runs on its own Node.js ${OLDEST_NODE}`)
 }
 
 if (!undoGlobalLink()) {
   const options = '--ignore-scripts --loglevel=error --no-dry-run'
   if (!existsSync('node_modules')) {
-    tell('installing the build tools, which can take a minute')
+    printNotice('installing the build tools, which can take a minute')
     run(`npm ci ${options} --include=dev --include=optional --no-audit --no-fund`)
   }
   // npm 10 removes the link to the Node.js that it has installed.
   if (existsSync(`node_modules/node-linux-${process.arch}`) && !existsSync('node_modules/.bin/node'))
     run(`npm rebuild ${options}`)
   checkNode()
-  tell('building the program')
+  printNotice('building the program')
   run('npm run --silent build')
 }

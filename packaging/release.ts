@@ -44,7 +44,7 @@ async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): P
   process.stdout.write(sums)
 }
 
-/** Helm would give it the name of the npm tarball. */
+/** Renames the packaged chart, because Helm gives it the same name as the npm tarball. */
 function writeChart(version: string): void {
   const destination = join(RELEASE_DIRECTORY, 'chart')
   run('helm', ['package', 'deploy/helm/terramirror', '--destination', destination])

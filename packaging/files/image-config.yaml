@@ -1,3 +1,3 @@
-# What the image starts with. Mount your own file over /etc/terramirror/config.yaml; keep these two keys in it.
+# The image's default configuration. If you mount your own /etc/terramirror/config.yaml, keep these two settings.
 listen: { host: "::" }
 dataDir: /data

@@ -56,7 +56,7 @@ async function runAction(inputs: Record<string, string>, variables: NodeJS.Proce
   return { ...result, path, added, output, runStep }
 }
 
-test('later steps have the command, the URL and the CA', async () => {
+test('the action makes the command, the mirror URL and the CA available to later steps', async () => {
   const sha256 = hash('sha256', (await mirror.ask('/install/terramirror.tgz')).body)
   const run = await runAction({ url: mirror.url.slice(0, -1), 'ca-file': 'ca.pem', sha256 })
   expect(run).toMatchObject({
@@ -69,7 +69,7 @@ test('later steps have the command, the URL and the CA', async () => {
   expect(step).toMatchObject({ code: 0, stdout: expect.stringContaining('TF_VAR_a-b=kept') })
 })
 
-test('installs programs by version, range and version file', async () => {
+test('the action installs programs by version, range and version file', async () => {
   await site.publish('terraform', '1.15.5')
   await site.publish('tofu', '1.11.2')
   await site.publish('terragrunt', '1.0.6')
@@ -81,23 +81,27 @@ test('installs programs by version, range and version file', async () => {
   expect(stdout).toBe('terraform 1.15.5\ntofu 1.11.2\nterragrunt 1.0.6\n')
 })
 
-test('a fingerprint replaces the CA file', async () => {
+test('the action accepts a CA fingerprint instead of a CA file', async () => {
   const { fingerprint256 } = new X509Certificate(mirror.caPem)
   expect(await runAction({ url: mirror.url, 'ca-fingerprint': fingerprint256 })).toMatchObject({ code: 0 })
 })
 
 test.each([
-  ['another package than the pinned one', { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) }, 'update the input sha256'],
+  [
+    'a package that does not match the pinned checksum',
+    { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) },
+    'update the input sha256',
+  ],
   ['a version that does not exist', { 'ca-file': 'ca.pem', 'tofu-version': '0.0.1' }, 'cannot install tofu@0.0.1'],
   ['a range that a setup action reads differently', { 'tofu-version': '~> 1.11' }, 'write all three numbers'],
   ['a series that YAML may have shortened', { 'tofu-version': '1.1' }, 'write 1.10.x or 1.1.x'],
   ['a version from an unset variable', { 'ca-file': 'ca.pem', 'tofu-version': '' }, 'tofu-version is empty'],
   ['a checksum from an unset variable', { 'ca-file': 'ca.pem', sha256: '' }, 'sha256 is empty'],
   ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
-  ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
+  ['a malformed checksum', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
   ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
   ['credentials in the URL', { url: 'https://user:secret@mirror.example.test/' }, 'without credentials'],
-])('fails for %s, and adds nothing to the PATH', async (_, inputs, reason) => {
+])('the action fails for %s, and adds nothing to the PATH', async (_, inputs, reason) => {
   const { code, stdout, path } = await runAction({ url: mirror.url, ...inputs })
   expect({ code, stdout, path }).toEqual({
     code: 1,
@@ -107,19 +111,19 @@ test.each([
 })
 
 test.each(['terraform_version', 'terraform-version-file', 'opentofu-version'])(
-  'does not ignore %s, the input of a setup action',
+  'the action rejects %s, an input of the setup actions, instead of ignoring it',
   async (name) => {
     const run = await runAction({ url: mirror.url, 'ca-file': 'ca.pem' }, { [`INPUT_${name.toUpperCase()}`]: '1.9.8' })
     expect(run).toMatchObject({ code: 1, stdout: expect.stringMatching(`^::error::${name} .* use \\w+-version`) })
   },
 )
 
-test("does not take the root's version file if the workflow names another directory", async () => {
+test('the action rejects the version "file" if the workflow sets a working directory', async () => {
   const run = await runAction({ url: mirror.url, 'terragrunt-version': 'file' }, { INPUT_WORKING_DIRECTORY: 'live' })
   expect(run).toMatchObject({ code: 1, stdout: expect.stringMatching(/^::error::working_directory .* later step/) })
 })
 
-test('trusts only the given CA, even if Node.js is told to trust any, and does not ask for it again', async () => {
+test('the action trusts only the given CA even with NODE_TLS_REJECT_UNAUTHORIZED=0, and hints at a proxy', async () => {
   await writeFile(join(directory, 'other.pem'), site.caPem)
   const { stdout } = await runAction({ url: mirror.url, 'ca-file': 'other.pem' }, { NODE_TLS_REJECT_UNAUTHORIZED: '0' })
   expect(stdout).toContain('a proxy that inspects TLS')

@@ -12,22 +12,22 @@ const fleet = parse(read('compose-fleet/compose.yaml'), { merge: true })
 const sidecar = parse(read('compose-sidecar/compose.yaml'))
 const { terramirror } = compose.services
 
-/** It says that it is of a draft of which it uses nothing, and names its parts in the way of an older one. */
+/** The schema declares a draft whose features it does not use, and has the `id` keyword of an older draft. */
 const { $schema: _draft, ...schema } = composeSchema as Record<string, unknown>
-/** Its formats are those of compose alone. */
+/** The schema's formats are specific to Compose. */
 const ajv = new Ajv({ strict: false, allErrors: true, validateFormats: false })
 const validate = ajv.removeKeyword('id').compile(schema)
 
-it.each([compose, sidecar])('compose.yaml is as the schema of compose-spec says (%#)', (file) => {
+it.each([compose, sidecar])('compose.yaml conforms to the compose-spec schema (%#)', (file) => {
   validate(file)
   expect(validate.errors ?? []).toEqual([])
 })
 
-it('the schema finds a slip of the pen', () => {
+it('the compose-spec schema catches a misspelled key', () => {
   expect(validate({ ...compose, services: { terramirror: { ...terramirror, read_onyl: true } } })).toBe(false)
 })
 
-it('the container is as the image wants it: read-only, one volume, time to stop, no rights', () => {
+it('the Compose container is read-only, has one volume and a stop grace period, and drops all capabilities', () => {
   expect(terramirror).toMatchObject({
     read_only: true,
     tmpfs: ['/tmp'],
@@ -40,7 +40,7 @@ it('the container is as the image wants it: read-only, one volume, time to stop,
   expect(terramirror).not.toHaveProperty('user')
 })
 
-it('the replicas of the fleet, their bucket and their balancer fit together', async () => {
+it("the Compose fleet's replicas, bucket and load balancer have consistent settings", async () => {
   validate(fleet)
   expect(validate.errors ?? []).toEqual([])
   const { terramirror: replica, bucket } = fleet.services
@@ -53,15 +53,15 @@ it('the replicas of the fleet, their bucket and their balancer fit together', as
   expect(read('compose-fleet/Caddyfile')).toContain(`dynamic a terramirror ${listen.port} `)
 })
 
-it('names the version of the program', () => {
+it('the deployment files use the version in package.json', () => {
   const { version } = JSON.parse(readFileSync(join(DEPLOY, '../package.json'), 'utf8'))
   expect(terramirror.image).toBe(`terramirror:${version}`)
   expect(fleet.services.terramirror.image).toBe(terramirror.image)
   expect(sidecar.services.terramirror.image).toBe(terramirror.image)
   expect(read('../docs/sidecar.md')).toContain(terramirror.image)
   expect(parse(read('helm/terramirror/Chart.yaml'))).toMatchObject({ version, appVersion: version })
-  for (const folder of ['base', 'overlays/ci-sidecar', 'sidecar/job']) {
-    const kustomization = parse(readFileSync(join(DEPLOY, 'kubernetes', folder, 'kustomization.yaml'), 'utf8'))
+  for (const directory of ['base', 'overlays/ci-sidecar', 'sidecar/job']) {
+    const kustomization = parse(readFileSync(join(DEPLOY, 'kubernetes', directory, 'kustomization.yaml'), 'utf8'))
     expect(kustomization.images[0].newTag).toBe(version)
   }
 })

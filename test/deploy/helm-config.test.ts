@@ -22,7 +22,7 @@ const hasIpv6 = Object.values(networkInterfaces())
 const loadRelease = (values: object) => loadText(configOf(renderChart(values)), ENV)
 
 describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
-  it('has `config` merged into it, in every spelling that the mirror accepts', async () => {
+  it('includes the `config` value, in every form that the mirror accepts', async () => {
     const config = {
       log: { level: `\${env:LEVEL}` },
       admin: false,
@@ -46,7 +46,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     [{ persistence: { size: 10_000_000_000 } }, 8_381_903_000],
     [{ persistence: { existingClaim: 'restored' } }, undefined],
     [{ ...fleet, fleet: { cacheSize: '300Mi' } }, 195_313_000],
-  ])('fits the cache to the volume of %j', async (values, maxSize) => {
+  ])('derives the cache size from the volume size in %j', async (values, maxSize) => {
     expect((await loadRelease(values)).archives.maxSize).toBe(maxSize)
   })
 
@@ -67,7 +67,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     expect((await loadRelease(values)).publicUrl).toBe(publicUrl)
   })
 
-  it('gives the token of Prometheus the role metrics', async () => {
+  it('gives the Prometheus token the metrics role', async () => {
     const serviceMonitor = { enabled: true, tokenSecretName: 'scraper', tokenSha256: sha256 }
     const { admin } = await loadRelease({ serviceMonitor, config: { auth: {} } })
     expect(admin).toMatchObject({ listen: { host: '::' }, tokens: { prometheus: { sha256, role: 'metrics' } } })
@@ -76,21 +76,21 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
   it.each([{}, { listen: { tls: 'auto' } }, { listen: { tls: { names: ['other.example'] } } }])(
     'serves IPv4 and IPv6 clients, and keeps the CA when a gateway is added, with %j',
     async (config) => {
-      await using folder = await mkdtempDisposable(join(tmpdir(), 'test-helm-'))
+      await using directory = await mkdtempDisposable(join(tmpdir(), 'test-helm-'))
       let ca: string | undefined
       for (const values of [{ config }, { config, gateway }]) {
-        await writeFile(join(folder.path, 'config.yaml'), configOf(renderChart(values)))
+        await writeFile(join(directory.path, 'config.yaml'), configOf(renderChart(values)))
         const port = await freePort()
-        const set = [`dataDir=${folder.path}`, `listen.port=${port}`, 'admin=off', 'mode=sealed']
+        const set = [`dataDir=${directory.path}`, `listen.port=${port}`, 'admin=off', 'mode=sealed']
         const lines: string[] = []
         const log = createLog({ level: 'debug', format: 'json' }, { write: (line) => lines.push(line) })
         const server = await startServer({
-          config: await loadConfig({ set, cwd: folder.path, env: {} }),
+          config: await loadConfig({ set, cwd: directory.path, env: {} }),
           version: '0.0.0-test',
           log,
         })
         try {
-          ca ??= await readFile(join(folder.path, 'trust/ca.pem'), 'utf8')
+          ca ??= await readFile(join(directory.path, 'trust/ca.pem'), 'utf8')
           for (const address of hasIpv6 ? ['127.0.0.1', '::1'] : ['127.0.0.1']) {
             expect(await ask({ address, port, ca, host: 'terramirror.ci.svc', path: '/providers/x' })).toHaveProperty(
               'status',
@@ -105,7 +105,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     },
   )
 
-  describe('replaces the pod exactly if the mirror cannot reload the change', () => {
+  describe('a configuration change', () => {
     const git = (include: string) => ({ git: { 'git.example': { include: [include] } } })
     const reloadable = {
       auth: { tokens: { ci: { sha256 } } },
@@ -134,16 +134,19 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
       [{}, { admin: false }, true],
       [{}, { prefetch: {} }, true],
       [fleet.config, { ...fleet.config, freshness: { versions: '1m' } }, true],
-    ])('from %j to %j', async (from, to, needsRestart) => {
-      const render = (config: object) => renderChart({ ...('shared' in config && fleet), config })
-      const [before, after] = [render(from), render(to)]
-      const wanted = await loadText(configOf(after), ENV)
-      const reloaded = takeReloadable(await loadText(configOf(before), ENV), wanted)
-      expect(listChangedKeys(reloaded, wanted).length > 0).toBe(needsRestart)
-      expect(JSON.stringify(podOf(before)) !== JSON.stringify(podOf(after))).toBe(needsRestart)
-      // Without it, a reload could not remove `auth` or `policy` again.
-      expect(hasEndMarker(configOf(after))).toBe(true)
-    })
+    ])(
+      'from %j to %j, the pod is replaced exactly if the mirror cannot reload the change',
+      async (from, to, needsRestart) => {
+        const render = (config: object) => renderChart({ ...('shared' in config && fleet), config })
+        const [before, after] = [render(from), render(to)]
+        const desired = await loadText(configOf(after), ENV)
+        const reloaded = takeReloadable(await loadText(configOf(before), ENV), desired)
+        expect(listChangedKeys(reloaded, desired).length > 0).toBe(needsRestart)
+        expect(JSON.stringify(podOf(before)) !== JSON.stringify(podOf(after))).toBe(needsRestart)
+        // Without the end marker, a reload could not remove `auth` or `policy` again.
+        expect(hasEndMarker(configOf(after))).toBe(true)
+      },
+    )
   })
 })
 

@@ -40,13 +40,13 @@ function normalize(resources: Resource[]): Record<string, Resource> {
 const kindsOf = (resources: Resource[]): string[] => resources.map(({ kind }) => kind)
 
 describe.runIf(hasHelm)('the Helm chart', () => {
-  it('passes trusted keys to a sidecar as its guide says', async () => {
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'helm-keys-'))
+  it('passes trusted export keys to a sidecar with the command from the sidecar guide', async () => {
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'helm-keys-'))
     const key = '-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nAAAA\n-----END PGP PUBLIC KEY BLOCK-----\n'
-    await writeFile(join(folder.path, 'export-keys.asc'), key)
+    await writeFile(join(directory.path, 'export-keys.asc'), key)
     const guide = await readFile(new URL('../../docs/sidecar.md', import.meta.url), 'utf8')
     const [, setting, file = ''] = /--set-file '(config.trustedExportKeys.*?)=(.*?)'/.exec(guide) ?? []
-    const text = helm(['template', '--set-file', `${setting}=${join(folder.path, file)}`, 'terramirror'], seedJob)
+    const text = helm(['template', '--set-file', `${setting}=${join(directory.path, file)}`, 'terramirror'], seedJob)
     const resources = parseAllDocuments(text).map((document) => document.toJS())
     expect(parse(configOf(resources))).toMatchObject({ seed: '/seed', trustedExportKeys: [key] })
   })
@@ -58,8 +58,8 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     [['sidecar/seed'], seedJob],
     [['overlays/fleet'], { ...fleet, serviceMonitor }],
     [['base', 'gateway'], { gateway, serviceMonitor }],
-  ])('renders the same objects as Kustomize does for %j', (folders, values) => {
-    const kustomized = folders.flatMap((folder) => render(`kubernetes/${folder}`))
+  ])('renders the same objects as Kustomize does for %j', (directories, values) => {
+    const kustomized = directories.flatMap((directory) => render(`kubernetes/${directory}`))
     // With Kustomize, these two settings are a manual step.
     const rendered = renderChart(values)
     const { data } = find(rendered, 'ConfigMap')
@@ -85,7 +85,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     { ...parentJob, sidecar: { ...parentJob.sidecar, job: { activeDeadlineSeconds: 1_000_000 } } },
     { ...parentJob, sidecar: { ...sidecar.sidecar, parent: { tokenSecretName: 'token' } } },
     { ...sidecar, config: { seed: '/in/the/image' } },
-  ])('keeps a sidecar with a parent or a seed to its own pod: %j', async (values) => {
+  ])('makes a sidecar with a parent or a seed listen only on loopback: %j', async (values) => {
     const resources = renderChart(values)
     for (const resource of resources) expect(await findProblems(resource)).toEqual([])
     expect((await loadText(configOf(resources))).listen.host).toBe('127.0.0.1')
@@ -96,7 +96,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     expect(helm(['lint', '--strict'], { ...fleet, gateway, serviceMonitor })).toContain('0 chart(s) failed')
   })
 
-  it('follows the name and namespace of the release, with another implementation of the Gateway API', async () => {
+  it("uses the release's name and namespace, with a third-party Gateway API controller", async () => {
     const other = { ...gateway, className: 'other', certificateSecretName: 'public', controller: { enabled: false } }
     const values = { gateway: other, serviceMonitor, config: { origins: { 'registry.acme.example': {} } } }
     const resources = renderChart(values, { release: 'blue', namespace: 'tools' })
@@ -114,8 +114,8 @@ describe.runIf(hasHelm)('the Helm chart', () => {
   })
 
   it('accepts the values that `helm create` scaffolds, and its probes reach the mirror', async () => {
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'test-helm-'))
-    const values = parse(await readFile(join(scaffoldChart(folder.path), 'values.yaml'), 'utf8'))
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'test-helm-'))
+    const values = parse(await readFile(join(scaffoldChart(directory.path), 'values.yaml'), 'utf8'))
     values.ingress.enabled = true
     const resources = renderChart(values)
     for (const resource of resources) expect(await findProblems(resource)).toEqual([])
@@ -126,7 +126,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
   })
 
   it.each([{ gateway, serviceMonitor }, fleet, sidecar])(
-    'needs no default that --reuse-values would leave out: %j',
+    'renders the same objects without the defaults that --reuse-values omits: %j',
     (values) => {
       const sections = [
         'ingress',
@@ -192,7 +192,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     [{ persistence: { existingClaim: 'restored' } }, { persistentVolumeClaim: { claimName: 'restored' } }],
     [{ ...sidecar, persistence: { existingClaim: 'restored' } }, { persistentVolumeClaim: { claimName: 'restored' } }],
     [{ persistence: { enabled: false, size: '5G' } }, { emptyDir: { sizeLimit: '5G' } }],
-  ])('creates no claim for %j', (values, volume) => {
+  ])('creates no PersistentVolumeClaim for %j', (values, volume) => {
     const resources = renderChart(values)
     expect(podOf(resources).spec.volumes[0]).toMatchObject(volume)
     expect(JSON.stringify(resources)).not.toMatch(/PersistentVolumeClaim|volumeClaimTemplates/)

@@ -10,7 +10,10 @@ const env = { KUBECONFIG: '/dev/null', HOME: '/nonexistent' }
 
 export const hasHelm = requires('helm', program !== undefined)
 
-/** Runs a command on the chart, without a cluster. The image has a default. @throws Error with what Helm says */
+/**
+ * Runs a Helm command on the chart, without a cluster. The image has a default.
+ * @throws Error with Helm's output
+ */
 export function helm(command: readonly string[], values: object): string {
   const { status, stdout, stderr } = spawnSync(program ?? 'helm', [...command, 'helm/terramirror', '--values', '-'], {
     cwd: DEPLOY,
@@ -22,7 +25,7 @@ export function helm(command: readonly string[], values: object): string {
   return stdout
 }
 
-/** What `helm install` would send. */
+/** The objects that `helm install` would apply. */
 export function renderChart(values: object, { release = 'terramirror', namespace = 'ci' } = {}): Resource[] {
   const text = helm(['template', '--namespace', namespace, release], values)
   return parseAllDocuments(text).map((document) => document.toJS())
@@ -38,8 +41,8 @@ export function podOf(resources: Resource[]): Resource {
   return resources.find(({ spec, metadata }) => spec?.template && metadata.name !== 'terramirror-gateway').spec.template
 }
 
-/** Runs `helm create` in the folder, and returns the path of the new chart. */
-export function scaffoldChart(folder: string): string {
-  spawnSync(program ?? 'helm', ['create', 'scaffold'], { cwd: folder, env })
-  return join(folder, 'scaffold')
+/** Runs `helm create` in the directory, and returns the path of the new chart. */
+export function scaffoldChart(directory: string): string {
+  spawnSync(program ?? 'helm', ['create', 'scaffold'], { cwd: directory, env })
+  return join(directory, 'scaffold')
 }

@@ -7,7 +7,7 @@ import { canRender, DEPLOY, find, findProblems, loadText, type Resource, render 
 const base = canRender ? render('kubernetes/base') : []
 const sidecar = canRender ? render('kubernetes/overlays/ci-sidecar') : []
 
-/** What every container of a mirror must have, wherever it stands. */
+/** Checks the settings that the mirror's container must have in every deployment. */
 function checkMirror(container: Resource, pod: Resource): void {
   const security = { ...pod.securityContext, ...container.securityContext }
   expect(security).toMatchObject({
@@ -34,7 +34,7 @@ function checkMirror(container: Resource, pod: Resource): void {
   ).toEqual(['/data', '/etc/terramirror', '/tmp'])
 }
 
-/** Every volume that is mounted exists, and every ConfigMap and claim that is named, too. */
+/** Checks that every mounted volume, and every referenced ConfigMap and claim, exists. */
 function checkVolumes(resources: Resource[], workload: Resource): void {
   const { containers, initContainers = [], volumes } = workload.spec.template.spec
   const claims = (workload.spec.volumeClaimTemplates ?? []).map(({ metadata }: Resource) => metadata.name)
@@ -51,19 +51,19 @@ function checkVolumes(resources: Resource[], workload: Resource): void {
   }
 }
 
-describe.runIf(canRender)('the schemas', () => {
+describe.runIf(canRender)('Kubernetes schema validation', () => {
   const deployment = canRender ? find(base, 'Deployment') : undefined
 
   it.each([
     ['an unknown field', { enableServiceLink: false }, '/spec/template/spec/enableServiceLink: unknown field'],
     [
-      'one deep inside',
+      'a nested unknown field',
       { securityContext: { runAsUsr: 1 } },
       '/spec/template/spec/securityContext/runAsUsr: unknown field',
     ],
-    ['a value of another kind', { terminationGracePeriodSeconds: 'soon' }, 'terminationGracePeriodSeconds'],
-    ['what is missing', { containers: [{ image: 'a' }] }, 'name'],
-  ])('find %s', async (_, change, problem) => {
+    ['a value of the wrong type', { terminationGracePeriodSeconds: 'soon' }, 'terminationGracePeriodSeconds'],
+    ['a missing required field', { containers: [{ image: 'a' }] }, 'name'],
+  ])('reports %s in a Deployment', async (_, change, problem) => {
     const changed = structuredClone(deployment)
     Object.assign(changed.spec.template.spec, change)
     expect(await findProblems(changed)).toEqual([expect.stringContaining(problem)])
@@ -71,16 +71,16 @@ describe.runIf(canRender)('the schemas', () => {
   })
 })
 
-describe.runIf(canRender)('the base', () => {
+describe.runIf(canRender)('the Kustomize base', () => {
   it.each(base.map((resource) => [resource.kind, resource]))(
-    '%s is as its schema says, in one namespace',
+    'the %s conforms to its schema and is in the common namespace',
     async (_, each) => {
       expect(await findProblems(each)).toEqual([])
       expect(each.metadata.namespace).toBe('ci')
     },
   )
 
-  it('has one pod of one mirror, and never two that write at a time', () => {
+  it('runs one hardened mirror pod, and never two at the same time', () => {
     const deployment = find(base, 'Deployment')
     expect(deployment.spec).toMatchObject({ replicas: 1, strategy: { type: 'Recreate' } })
     const pod = deployment.spec.template.spec
@@ -89,7 +89,7 @@ describe.runIf(canRender)('the base', () => {
     expect(pod.automountServiceAccountToken).toBe(false)
   })
 
-  it('fits together: Service, budget and monitor find the pod and its port', () => {
+  it('has a Service, PodDisruptionBudget and ServiceMonitor that match the pod and its port', () => {
     const { template, selector } = find(base, 'Deployment').spec
     const service = find(base, 'Service')
     const monitor = find(base, 'ServiceMonitor').spec
@@ -114,7 +114,7 @@ describe.runIf(canRender)('the base', () => {
     expect(names).toContain(new URL(config.publicUrl ?? '').hostname)
   })
 
-  it('takes the token of the admin API from a Secret, of which there is an example', async () => {
+  it('reads the admin token from a Secret, and includes a valid example of that Secret', async () => {
     const secret = parse(readFileSync(join(DEPLOY, 'kubernetes/base/admin-token.example.yaml'), 'utf8'))
     expect(await findProblems(secret)).toEqual([])
     const [{ env }] = find(base, 'Deployment').spec.template.spec.containers
@@ -130,11 +130,11 @@ describe.runIf(canRender)('the base', () => {
 describe.runIf(canRender)('the sidecar of a CI runner', () => {
   const set = canRender ? find(sidecar, 'StatefulSet') : undefined
 
-  it.each(sidecar.map((resource) => [resource.kind, resource]))('%s is as its schema says', async (_, each) => {
+  it.each(sidecar.map((resource) => [resource.kind, resource]))('the %s conforms to its schema', async (_, each) => {
     expect(await findProblems(each)).toEqual([])
   })
 
-  it('starts before the runner and ends after it', () => {
+  it('starts before the runner and stops after it', () => {
     const pod = set.spec.template.spec
     const [mirror] = pod.initContainers
     checkMirror(mirror, pod)
@@ -142,12 +142,12 @@ describe.runIf(canRender)('the sidecar of a CI runner', () => {
     expect(mirror.restartPolicy).toBe('Always')
   })
 
-  it('configures a mirror with keys that there are, in the place where the image looks', async () => {
+  it("has a valid config.yaml with the image's port and data directory", async () => {
     const config = await loadText(find(sidecar, 'ConfigMap').data['config.yaml'])
     expect(config).toMatchObject({ listen: { host: '::', port: 8443 }, dataDir: '/data' })
   })
 
-  it('gives the runner the authority and the configuration that it needs, and no key', () => {
+  it('gives the runner the CA bundle and the CLI configuration, but no private key', () => {
     const [{ volumeMounts, env }] = set.spec.template.spec.containers
     const fromData = volumeMounts.filter(({ name }: Resource) => name === 'terramirror-data')
     expect(fromData).toEqual([
@@ -164,7 +164,7 @@ describe.runIf(canRender)('the sidecar of a CI runner', () => {
   })
 })
 
-describe.runIf(canRender)('the fleet', () => {
+describe.runIf(canRender)('the fleet overlay', () => {
   const fleet = canRender ? render('kubernetes/overlays/fleet') : []
 
   it('has three replicas without persistent volumes', async () => {
@@ -184,7 +184,7 @@ describe.runIf(canRender)('the fleet', () => {
     expect(template.spec.terminationGracePeriodSeconds).toBeGreaterThan(seconds + 35)
   })
 
-  it('takes its key from the environment, and keeps the cache smaller than the emptyDir', async () => {
+  it('reads the shared key from the environment, and keeps the cache smaller than the emptyDir', async () => {
     const key = 'k'.repeat(64)
     const config = await loadText(find(fleet, 'ConfigMap').data['config.yaml'], { TERRAMIRROR_SHARED_KEY: key })
     expect(config.shared?.key).toEqual([key])

@@ -9,26 +9,31 @@ import { loadConfig } from '../../src/config/load.ts'
 import { requires } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 
-/** The folder of everything that is deployed. */
 export const DEPLOY = fileURLToPath(new URL('../../deploy', import.meta.url))
 
-/** A Kubernetes object. */
-// biome-ignore lint/suspicious/noExplicitAny: its shape is what the schemas judge
+// biome-ignore lint/suspicious/noExplicitAny: the schemas validate its shape
 export type Resource = any
 
 // Nothing here may reach a cluster.
 const env = { ...BASE_ENV, KUBECONFIG: '/dev/null' }
 const { stdout: version = '' } = spawnSync('kubectl', ['version', '--client'], { encoding: 'utf8', env })
-/** 4 is in kubectl 1.21; the one before it knows no `patches` as they are written today. */
+/** kubectl 1.21 includes Kustomize 4. The earlier version does not support the current syntax of `patches`. */
 export const canRender = requires(
   'kubectl 1.21 or newer',
   Number(/Kustomize Version: v(\d+)/.exec(version ?? '')?.[1] ?? 0) >= 4,
 )
 
-/** What `kubectl apply -k` would send. @throws Error with what kubectl says */
-export function render(folder: string): Resource[] {
-  const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', folder], { cwd: DEPLOY, encoding: 'utf8', env })
-  if (status !== 0 || stderr !== '') throw new Error(`kubectl kustomize ${folder}: ${stderr}`)
+/**
+ * The objects that `kubectl apply -k` would apply.
+ * @throws Error with kubectl's error output
+ */
+export function render(directory: string): Resource[] {
+  const { status, stdout, stderr } = spawnSync('kubectl', ['kustomize', directory], {
+    cwd: DEPLOY,
+    encoding: 'utf8',
+    env,
+  })
+  if (status !== 0 || stderr !== '') throw new Error(`kubectl kustomize ${directory}: ${stderr}`)
   return parseAllDocuments(stdout).map((document) => document.toJS())
 }
 
@@ -41,12 +46,12 @@ export function find(resources: Resource[], kind: string): Resource {
 
 /** Reads a configuration as a mirror with these variables would. */
 export async function loadText(text: string, env: NodeJS.ProcessEnv = {}) {
-  await using place = await mkdtempDisposable(join(tmpdir(), 'test-deploy-'))
-  await writeFile(join(place.path, 'config.yaml'), text)
-  return await loadConfig({ set: [], cwd: place.path, env })
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'test-deploy-'))
+  await writeFile(join(directory.path, 'config.yaml'), text)
+  return await loadConfig({ set: [], cwd: directory.path, env })
 }
 
-/** Where the schemas of Kubernetes' own OpenAPI document are, and of the Prometheus Operator's resources. */
+/** The modules with the schemas from the Kubernetes OpenAPI document, and for the Prometheus Operator's resources. */
 const SCHEMAS: Readonly<Record<string, string>> = {
   'v1 ConfigMap': 'kubernetes-models/v1/ConfigMap',
   'v1 PersistentVolumeClaim': 'kubernetes-models/v1/PersistentVolumeClaim',
@@ -65,7 +70,7 @@ const SCHEMAS: Readonly<Record<string, string>> = {
 
 type Model = { readonly prototype: { validate(this: unknown): void } }
 
-/** What is wrong with an object, by its schema; also every field that the schema does not know. */
+/** Validates an object against its schema, and also reports unknown fields. */
 export async function findProblems(resource: Resource): Promise<string[]> {
   const { apiVersion, kind } = resource
   const path = SCHEMAS[`${apiVersion} ${kind}`]
@@ -82,8 +87,8 @@ export async function findProblems(resource: Resource): Promise<string[]> {
 }
 
 /**
- * The schemas allow unknown fields, so a slip of the pen would pass: but what the schema does not know is never looked at.
- * Code that lists all keys of an object uses it as a map, so every key counts as known.
+ * The schemas allow unknown fields, so a typo would pass. This detects such fields, because the validator never reads
+ * them. If the validator lists all keys of an object, the object is a map and every key counts as known.
  */
 function watchReads(root: object): { value: unknown; unread(): string[] } {
   const read = new Set<string>()

@@ -6,16 +6,16 @@ import { findPrograms } from '../clients.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
 import { BASE_ENV, MAIN, quote } from '../programs.ts'
 
-/*
- * Stands in for a container runtime. A pod and its neighbor are two network namespaces, linked only to each other.
- * The neighbor is the pod's router, its name server, and the way to the parent.
+/**
+ * Stands in for a container runtime. A pod and its neighbor are two network namespaces, linked only to each other. The
+ * neighbor is the pod's router and name server, and relays connections to the parent.
  */
 export const POD = '10.58.0.2'
 export const NEIGHBOR = '10.58.0.1'
 export const PARENT_HOST = 'mirror.example.com'
 export const IMAGE_USER = 65532
 
-const LONE_NETWORK = new URL('../fixtures/lone-network.ts', import.meta.url)
+const ISOLATED_NETWORK_MODULE = new URL('../fixtures/lone-network.ts', import.meta.url)
 
 const NETWORK = `
 ip link set lo up
@@ -77,7 +77,7 @@ export async function openPod(root: string, parentSocket: string, opened: AsyncD
     await once(child.stdout, 'data')
     return String(child.pid)
   }
-  const relay = `import { forward } from ${JSON.stringify(LONE_NETWORK)}
+  const relay = `import { forward } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
     await forward({ host: '0.0.0.0', port: 443 }, { path: process.argv[1] })
     console.log()`
   const neighbor = await openNetwork(process.execPath, '--input-type=module', '-e', relay, parentSocket)
@@ -89,7 +89,7 @@ export async function openPod(root: string, parentSocket: string, opened: AsyncD
   return {
     /** Runs a script in a container, which can write only to its volumes. */
     run: (container: Container, script: string) =>
-      start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', enter(root, container, script)),
+      start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', formatContainerScript(root, container, script)),
     runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
     /** How many packets the sidecar has tried to send out of the pod. */
     packets: (to: 'parent' | 'other') =>
@@ -105,7 +105,7 @@ export function writeFiles(directory: string, files: Readonly<Record<string, str
 }
 
 /** Every mount ends with the process, because it is in a private namespace. */
-function enter(root: string, { user, env, mounts, cwd }: Container, script: string): string {
+function formatContainerScript(root: string, { user, env, mounts, cwd }: Container, script: string): string {
   const programs = { node: process.execPath, terraform: findPrograms('terraform')[0], tofu: findPrograms('tofu')[0] }
   const variables = Object.entries({ PATH: '/opt/bin:/usr/bin:/bin', ...env }).map((pair) => quote(pair.join('=')))
   const bind = (source: string, target: string, mode: string) => `mount --bind -o ${mode} ${quote(source)} .${target}`

@@ -31,7 +31,7 @@ const ROOT_MODULE = {
   }),
 }
 
-/** What the manifests say. */
+/** The containers that the manifests describe. */
 interface Deployment {
   readonly sidecar: Omit<Container, 'cwd'>
   readonly runner: Pick<Container, 'env' | 'mounts'>
@@ -177,10 +177,10 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
       location: `${itemOf('net')}.git?ref=v1.0.0`,
     })
     await stage.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    const folder = stage.newPath()
-    writeFiles(folder, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
+    const directory = stage.newPath()
+    writeFiles(directory, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
     const listen = { port: 0, tls: { auto: true, names: [PARENT_HOST] } }
-    parent = shared.use(await startMirror({ ...stage.options({ ...access, listen }), folder }))
+    parent = shared.use(await startMirror({ ...stage.options({ ...access, listen }), folder: directory }))
     parentSocket = stage.newPath()
     const relay = await forward({ path: parentSocket }, { host: '127.0.0.1', port: Number(new URL(parent.url).port) })
     shared.defer(() => void relay.close())
@@ -196,9 +196,9 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
     ['the chart', 'seed', fromChart, ['terraform', 'tofu']],
     ['Compose', 'parent', fromCompose, ['tofu']],
     ['Compose', 'seed', fromCompose, ['terraform']],
-    ['the lines for CI runners', 'parent', fromRunnerLines, ['terraform']],
+    ['the snippet for CI runners', 'parent', fromRunnerLines, ['terraform']],
   ])(
-    'from %s, with a %s, serves a plain init to its own pod only, and connects to nothing else',
+    'deployed from %s with a %s, the sidecar serves init only to its pod and connects to nothing else',
     async (_, source, render, clients) => {
       await using opened = new AsyncDisposableStack()
       const deployment = await render(source)
@@ -217,7 +217,7 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
       expect(await pod.server.ended).toEqual({ code: 0, output: expect.not.stringContaining('reverse proxy') })
       expect([pod.packets('parent') > 0, pod.packets('other')]).toEqual([source === 'parent', 0])
 
-      // The observer would have seen a connection or a DNS query.
+      // Proves that the packet counter would have seen a connection or a DNS query.
       for (const attempt of [`curl http://${NEIGHBOR}/`, `getent hosts ${HOST}`]) {
         const before = pod.packets('other')
         await pod.inSidecar(attempt).ended

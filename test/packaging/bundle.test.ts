@@ -20,46 +20,46 @@ import { STRANGER } from './stranger.ts'
 
 const run = promisify(execFile)
 
-let folder: string
+let directory: string
 let main: string
 let origin: TestOrigin
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-bundle-'))
-  await chmod(folder, 0o755)
-  await writeApplication(join(folder, 'program'))
-  main = join(folder, 'program/dist/terramirror.js')
+  directory = await mkdtemp(join(tmpdir(), 'test-bundle-'))
+  await chmod(directory, 0o755)
+  await writeApplication(join(directory, 'program'))
+  main = join(directory, 'program/dist/terramirror.js')
   origin = await startOrigin()
 })
 
 afterAll(async () => {
   await origin[Symbol.asyncDispose]()
-  await rm(folder, { recursive: true, force: true })
+  await rm(directory, { recursive: true, force: true })
 })
 
-describe('the bundle', () => {
-  test('asks for nothing but modules of Node.js, its own files and the packages beside it', async () => {
-    const files = (await readdir(join(folder, 'program/dist'))).filter((name) => name.endsWith('.js'))
-    const asked = new Set<string>()
+describe('the bundled program', () => {
+  test('imports only Node.js built-ins, its own files and the unbundled packages', async () => {
+    const files = (await readdir(join(directory, 'program/dist'))).filter((name) => name.endsWith('.js'))
+    const imported = new Set<string>()
     for (const name of files) {
-      const code = await readFile(join(folder, 'program/dist', name), 'utf8')
-      for (const [, specifier = ''] of code.matchAll(/\bfrom ?["']([^"'\s]+)["'];$/gm)) asked.add(specifier)
+      const code = await readFile(join(directory, 'program/dist', name), 'utf8')
+      for (const [, specifier = ''] of code.matchAll(/\bfrom ?["']([^"'\s]+)["'];$/gm)) imported.add(specifier)
       for (const [, specifier = ''] of code.matchAll(
         /(?:\brequire|__require|nodeRequire|\bimport) ?\(["']([^"'\s]+)["']\)/g,
       ))
-        asked.add(specifier)
+        imported.add(specifier)
       for (const [, specifier = ''] of code.matchAll(/["'](\.\/[\w-]+\.js)["'], import\.meta\.url/g))
-        asked.add(specifier)
+        imported.add(specifier)
     }
-    expect(asked).toContain('node:https')
-    expect(asked).toContain('./package-h1-worker.js')
+    expect(imported).toContain('node:https')
+    expect(imported).toContain('./package-h1-worker.js')
     // Only an error message of the AWS SDK names it.
-    asked.delete('@aws-sdk/signature-v4a')
-    const foreign = [...asked].filter((name) => !isBuiltin(name) && !files.includes(name.replace(/^\.\//, '')))
+    imported.delete('@aws-sdk/signature-v4a')
+    const foreign = [...imported].filter((name) => !isBuiltin(name) && !files.includes(name.replace(/^\.\//, '')))
     expect(UNBUNDLED).toEqual(expect.arrayContaining(foreign))
   })
 
-  test('gives a shim of exec no libraries but zod and semver, and neither logins nor the server', async () => {
+  test('loads only zod and semver for the exec shim, and no login or server code', async () => {
     const read = (name: string) => readFile(join(dirname(main), name), 'utf8')
     const files = new Set(['exec-client.js'])
     let sources = ''
@@ -76,7 +76,7 @@ describe('the bundle', () => {
     expect((await run(process.execPath, ['-p', script], { cwd: dirname(main) })).stdout).toBe('1\\.\n')
   })
 
-  test('verifies a rare key, fetches, serves and hashes without the project around it', async () => {
+  test('verifies, serves and hashes a provider with a secp256k1 signature outside the source tree', async () => {
     const key = await createOriginKey({ algorithm: 'secp256k1' })
     const { sha256, body } = (await origin.publish({ provider: 'acme/rare', version: '1.0.0', key })).package(
       'linux_amd64',
@@ -89,10 +89,10 @@ describe('the bundle', () => {
     await expect.poll(hashes).toEqual([`zh:${sha256}`, expect.stringMatching(/^h1:/)])
   })
 
-  test('starts again without what only a first start, a request to an origin or a signature needs', async () => {
-    const place = join(folder, 'lean')
-    await mkdir(place)
-    const start = () => spawnMirror({ origin, folder: place, program: [process.execPath, main] })
+  test('restarts without loading the code that only a first start, origin request or signature needs', async () => {
+    const mirrorDirectory = join(directory, 'lean')
+    await mkdir(mirrorDirectory)
+    const start = () => spawnMirror({ origin, folder: mirrorDirectory, program: [process.execPath, main] })
     await using first = await start()
     const { caPem } = first
     await first.kill()
@@ -104,20 +104,21 @@ describe('the bundle', () => {
       'dist/health-check.js',
       'node_modules',
     ]
-    for (const name of needless) await rename(join(folder, 'program', name), join(folder, name.replace('/', '-')))
+    for (const name of needless) await rename(join(directory, 'program', name), join(directory, name.replace('/', '-')))
     try {
       await using again = await start()
       expect((await again.ask('/readyz')).status).toBe(200)
       expect(again.caPem).toBe(caPem)
     } finally {
-      for (const name of needless) await rename(join(folder, name.replace('/', '-')), join(folder, 'program', name))
+      for (const name of needless)
+        await rename(join(directory, name.replace('/', '-')), join(directory, 'program', name))
     }
   })
 
-  test('keeps working while an upgrade replaces its directory, and is not ready while that is gone', async () => {
+  test('keeps serving while an upgrade replaces its directory, but fails /readyz until it is back', async () => {
     const { sha256 } = (await origin.publish({ provider: 'acme/late', version: '1.0.0' })).package('linux_amd64')
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
-    const [program, old] = [join(folder, 'program'), join(folder, 'old')]
+    const [program, old] = [join(directory, 'program'), join(directory, 'old')]
     await rename(program, old)
     try {
       expect(await mirror.ask('/readyz')).toMatchObject({ status: 503 })
@@ -140,8 +141,8 @@ describe('the bundle', () => {
     await expect.poll(hashes).toEqual([`zh:${sha256}`, expect.stringMatching(/^h1:/)])
   })
 
-  test('says first that it serves where no command is given, and how to see the others', async () => {
-    const free = ['--set', 'listen.port=0', '--set', `dataDir=${folder}/alone`]
+  test('announces that it runs `serve` if no command is given, and points to --help', async () => {
+    const free = ['--set', 'listen.port=0', '--set', `dataDir=${directory}/alone`]
     const child = spawn(process.execPath, [main, ...free], { env: PROCESS_ENV, stdio: ['ignore', 'pipe', 'ignore'] })
     const [first] = await once(child.stdout, 'data')
     child.kill('SIGKILL')
@@ -150,8 +151,8 @@ describe('the bundle', () => {
     expect(stdout).toContain('Without a command it runs the mirror')
   })
 
-  test('has every file that its pages and manifests name', async () => {
-    const root = join(folder, 'program')
+  test('includes every file that its documentation and Kustomize files refer to', async () => {
+    const root = join(directory, 'program')
     const pages = (await readdir(root, { recursive: true })).filter((name) => /\.md$|kustomization\.yaml$/.test(name))
     const missing: string[] = []
     for (const page of pages.filter((name) => !name.startsWith('node_modules'))) {
@@ -167,10 +168,10 @@ describe('the bundle', () => {
     expect(missing).toEqual([])
   })
 
-  test('names the sources in the stack of a bug', async () => {
+  test('shows the original source files in stack traces', async () => {
     const breaks = 'import net from "node:net"; net.Server.prototype.listen = () => { throw new TypeError("broken") }'
     const args = ['--import', `data:text/javascript,${encodeURIComponent(breaks)}`, main, '--set', 'listen.tls=off']
-    const failed = run(process.execPath, [...args, '--set', `dataDir=${folder}/bug`], { env: PROCESS_ENV })
+    const failed = run(process.execPath, [...args, '--set', `dataDir=${directory}/bug`], { env: PROCESS_ENV })
     await expect(failed).rejects.toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/TypeError: broken\n(.*\n)*.*\bsrc\/server\/listener\/listener\.ts:\d+:\d+/),
@@ -178,44 +179,44 @@ describe('the bundle', () => {
   })
 })
 
-describe('compiled code is kept for the next start', () => {
+describe('the compile cache', () => {
   let temp: string
   const uid = process.getuid?.()
 
   beforeEach(async () => {
-    temp = await mkdtemp(join(folder, 'tmp-'))
+    temp = await mkdtemp(join(directory, 'tmp-'))
   })
 
-  /** Runs the program once with this folder for temporary files. Tells what it left there. */
+  /** Runs the program once with this temporary directory, and lists the cache entries that it left there. */
   async function start(env: Record<string, string> = {}): Promise<string[]> {
     const { stdout } = await run(process.execPath, [main, '--version'], { env: { TMPDIR: temp, ...env } })
     expect(stdout).toMatch(/^\d+\.\d+\.\d+ \(commit [0-9a-f]{12}(-dirty)?\)\n$/)
     return readdir(join(temp, `terramirror-${uid}`)).catch(() => [])
   }
 
-  test('in a folder that only this user may write', async () => {
+  test('compiled code is cached in a directory that only the current user can access', async () => {
     expect(await start()).toEqual([expect.stringMatching(/^v24/)])
     expect((await stat(join(temp, `terramirror-${uid}`))).mode & 0o777).toBe(0o700)
   })
 
-  test('where NODE_COMPILE_CACHE says, if it does', async () => {
+  test('compiled code is cached in NODE_COMPILE_CACHE if that is set', async () => {
     expect(await start({ NODE_COMPILE_CACHE: join(temp, 'chosen') })).toEqual([])
     expect(await readdir(join(temp, 'chosen'))).toHaveLength(1)
   })
 
-  test('not in a folder that others may write, who could put their code there', async () => {
+  test('compiled code is not cached in a directory that other users can write to', async () => {
     await mkdir(join(temp, `terramirror-${uid}`))
     await chmod(join(temp, `terramirror-${uid}`), 0o770)
     expect(await start()).toEqual([])
   })
 
-  test.runIf(runsAsRoot())('not in a folder of another user', async () => {
+  test.runIf(runsAsRoot())('compiled code is not cached in a directory that another user owns', async () => {
     await mkdir(join(temp, `terramirror-${uid}`), { mode: 0o700 })
     await chown(join(temp, `terramirror-${uid}`), 54321, 54321)
     expect(await start()).toEqual([])
   })
 
-  test('and where there is no place for it, all works without', async () => {
+  test('the program runs without a compile cache if the temporary directory is unusable', async () => {
     expect(await start({ TMPDIR: join(temp, 'none', 'of', 'these'), HOME: '/nonexistent' })).toEqual([])
     await writeFile(join(temp, 'file'), '')
     expect(await start({ TMPDIR: join(temp, 'file') })).toEqual([])
@@ -231,14 +232,14 @@ describe('healthcheck', () => {
     )
   }
 
-  test('is 0 while the mirror answers, and 1 with one line that says why when it does not', async () => {
-    const authority = await createTestAuthority()
-    const { cert, key } = await authority.issue(['mirror.example.test'])
-    await writeFile(join(folder, 'cert.pem'), cert)
-    await writeFile(join(folder, 'key.pem'), key)
-    await writeFile(join(folder, 'client-ca.pem'), authority.caPem)
-    const files = { certFile: join(folder, 'cert.pem'), keyFile: join(folder, 'key.pem') }
-    for (const tls of ['auto', 'off', files, { ...files, clientCaFile: join(folder, 'client-ca.pem') }]) {
+  test('exits with 0 while the mirror responds, and otherwise with 1 and a one-line reason', async () => {
+    const ca = await createTestAuthority()
+    const { cert, key } = await ca.issue(['mirror.example.test'])
+    await writeFile(join(directory, 'cert.pem'), cert)
+    await writeFile(join(directory, 'key.pem'), key)
+    await writeFile(join(directory, 'client-ca.pem'), ca.caPem)
+    const files = { certFile: join(directory, 'cert.pem'), keyFile: join(directory, 'key.pem') }
+    for (const tls of ['auto', 'off', files, { ...files, clientCaFile: join(directory, 'client-ca.pem') }]) {
       await using mirror = await spawnMirror({
         origin,
         config: { listen: { host: '0.0.0.0', port: await freePort(), tls } },
@@ -255,7 +256,7 @@ describe('healthcheck', () => {
     }
   })
 
-  test.runIf(runsAsRoot())('answers every user of the machine, and so do commands with a token', async () => {
+  test.runIf(runsAsRoot())('any local user can run healthcheck, but needs the token for admin commands', async () => {
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
     await chmod(mirror.folder, 0o755)
     const config = ['--config', join(mirror.folder, 'config.yaml')]
@@ -274,7 +275,7 @@ describe('healthcheck', () => {
     })
   })
 
-  test('does not take another server on the port for the mirror', async () => {
+  test('does not mistake another server on the port for the mirror', async () => {
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
     await using other = await spawnMirror({ origin, program: [process.execPath, main] })
     const { port } = new URL(other.url)
@@ -283,9 +284,9 @@ describe('healthcheck', () => {
   })
 })
 
-/** The file of the bundle that holds a package: the bundler names it after some file of it. */
+/** Finds the chunk that contains a package. The bundler names a chunk after any one of its files. */
 async function findChunk(name: string): Promise<string> {
-  const dist = join(folder, 'program/dist')
+  const dist = join(directory, 'program/dist')
   for (const map of (await readdir(dist)).filter((file) => file.endsWith('.js.map'))) {
     if ((await readFile(join(dist, map), 'utf8')).includes(`/node_modules/${name}/`))
       return `dist/${basename(map, '.map')}`

@@ -9,30 +9,30 @@ const REVISION = '0123456789abcdef0123456789abcdef01234567'
 
 afterEach(() => vi.unstubAllEnvs())
 
-test('a clone tells its commit, and whether files differ from it', async () => {
-  await using folder = await makeTempFolder()
+test('the build commit comes from the git clone, with -dirty if files have changed', async () => {
+  await using directory = await makeTempFolder()
   const git = (...args: string[]) =>
     execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.test', ...args], {
-      cwd: folder.path,
+      cwd: directory.path,
       encoding: 'utf8',
     }).trim()
-  await writeFile(join(folder.path, 'file'), 'one')
+  await writeFile(join(directory.path, 'file'), 'one')
   git('init', '--quiet')
   git('add', '.')
   git('commit', '--quiet', '--message', 'one')
   const commit = git('rev-parse', '--short=12', 'HEAD')
-  expect(await findCommit(folder.path)).toBe(commit)
-  await writeFile(join(folder.path, 'file'), 'two')
-  expect(await findCommit(folder.path)).toBe(`${commit}-dirty`)
+  expect(await findCommit(directory.path)).toBe(commit)
+  await writeFile(join(directory.path, 'file'), 'two')
+  expect(await findCommit(directory.path)).toBe(`${commit}-dirty`)
 })
 
-test('elsewhere REVISION names it, as in the build of an image; never a repository around the folder', async () => {
-  await using folder = await makeTempFolder()
-  execFileSync('git', ['init', '--quiet'], { cwd: folder.path })
+test('without a clone, the build commit comes from REVISION and never from an enclosing repository', async () => {
+  await using directory = await makeTempFolder()
+  execFileSync('git', ['init', '--quiet'], { cwd: directory.path })
   vi.stubEnv('REVISION', undefined)
-  expect(await findCommit(join(folder.path, 'inside'))).toBeUndefined()
+  expect(await findCommit(join(directory.path, 'inside'))).toBeUndefined()
   vi.stubEnv('REVISION', REVISION)
-  expect(await findCommit(join(folder.path, 'inside'))).toBe('0123456789ab')
+  expect(await findCommit(join(directory.path, 'inside'))).toBe('0123456789ab')
   vi.stubEnv('REVISION', 'unknown')
-  expect(await findCommit(join(folder.path, 'inside'))).toBeUndefined()
+  expect(await findCommit(join(directory.path, 'inside'))).toBeUndefined()
 })

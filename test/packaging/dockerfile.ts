@@ -4,13 +4,12 @@ import { readFileSync } from 'node:fs'
 export interface Instruction {
   /** Upper case: `RUN`. */
   readonly keyword: string
-  /** What follows, without flags. */
+  /** The arguments, without flags. */
   readonly text: string
   /** `--from=build` as `from: build`. */
   readonly flags: Readonly<Record<string, string>>
 }
 
-/** What one `FROM` begins. */
 export interface Stage {
   readonly name: string | undefined
   readonly base: string
@@ -49,7 +48,7 @@ export function readDockerfile(file: string, given: Readonly<Record<string, stri
   return stages
 }
 
-/** The values of `LABEL` and `ENV`. */
+/** Parses the arguments of `LABEL` and `ENV`. */
 export function pairsOf(text: string): Record<string, string> {
   return Object.fromEntries(
     [...text.matchAll(/([\w.]+)=(?:"([^"]*)"|(\S+))/g)].map(([, key, quoted, bare]) => [key, quoted ?? bare]),

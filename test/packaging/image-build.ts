@@ -10,10 +10,10 @@ import { type Instruction, pairsOf, type Stage } from './dockerfile.ts'
 const run = promisify(execFile)
 const SUITE = 'trixie'
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
-/** What a proxy of this machine signs with, for npm; gone from the image when it is built. */
+/** The CAs of this machine's proxy, for npm. The file is removed from the finished image. */
 const MACHINE_ROOTS = '/run/machine-roots.pem'
 
-/** An image as a folder, and how it wants to be started. */
+/** An image's root directory and start settings. */
 export interface BuiltImage {
   readonly root: string
   readonly user: string
@@ -23,17 +23,18 @@ export interface BuiltImage {
 }
 
 /**
- * Builds the stages of a Dockerfile without an engine: each in a folder that starts as Debian with Node.js in the place
- * of the base image, each `RUN` for real in a chroot. Needs root, debootstrap and the registries of Debian and npm.
+ * Builds the stages of a Dockerfile without a container engine. Each stage is a directory that starts as Debian with
+ * Node.js instead of the base image, and each `RUN` is executed in a chroot. Needs root, debootstrap and the Debian and
+ * npm registries.
  */
-export async function buildImage(stages: readonly Stage[], folder: string): Promise<BuiltImage> {
+export async function buildImage(stages: readonly Stage[], directory: string): Promise<BuiltImage> {
   const base = await makeBase()
-  const built = new Map<string | undefined, StageFolder>()
+  const built = new Map<string | undefined, StageDirectory>()
   for (const stage of stages) {
-    const root = join(folder, stage.name ?? 'image')
+    const root = join(directory, stage.name ?? 'image')
     await mkdir(root)
     await run('tar', ['-xpf', base, '-C', root])
-    const made = new StageFolder(root)
+    const made = new StageDirectory(root)
     for (const instruction of stage.instructions) await made.apply(instruction, built)
     await rm(join(root, MACHINE_ROOTS), { force: true })
     built.set(stage.name, made)
@@ -43,7 +44,7 @@ export async function buildImage(stages: readonly Stage[], folder: string): Prom
   return image.describe()
 }
 
-class StageFolder {
+class StageDirectory {
   readonly root: string
   readonly #env: Record<string, string> = {}
   readonly #last = new Map<string, string>()
@@ -52,7 +53,7 @@ class StageFolder {
     this.root = root
   }
 
-  async apply(instruction: Instruction, stages: ReadonlyMap<string | undefined, StageFolder>): Promise<void> {
+  async apply(instruction: Instruction, stages: ReadonlyMap<string | undefined, StageDirectory>): Promise<void> {
     const { keyword, text, flags } = instruction
     this.#last.set(keyword, text)
     if (keyword === 'RUN') await this.#run(text)
@@ -87,7 +88,7 @@ class StageFolder {
     await run('unshare', args, { maxBuffer: 1e8 })
   }
 
-  /** A folder stands for what is in it, as in a Dockerfile. */
+  /** Copies the contents of a directory, as `COPY` does. */
   async #copy(from: string, paths: readonly string[]): Promise<void> {
     const target = join(this.root, this.#last.get('WORKDIR') ?? '/', paths.at(-1) ?? '')
     const to = paths.at(-1)?.startsWith('/') ? join(this.root, paths.at(-1) ?? '') : target

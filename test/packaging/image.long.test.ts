@@ -23,18 +23,18 @@ const run = promisify(execFile)
 const MINUTE = 60_000
 const canBuild = canIsolate && hasPrograms('debootstrap')
 
-describe.runIf(canBuild)('the image', () => {
-  let folder: string
+describe.runIf(canBuild)('the container image', () => {
+  let directory: string
   let image: BuiltImage
 
   beforeAll(async () => {
-    folder = await mkdtemp(join(tmpdir(), 'test-image-'))
-    await chmod(folder, 0o755)
-    image = await buildImage(readDockerfile(join(PROJECT, 'Dockerfile')), folder)
+    directory = await mkdtemp(join(tmpdir(), 'test-image-'))
+    await chmod(directory, 0o755)
+    image = await buildImage(readDockerfile(join(PROJECT, 'Dockerfile')), directory)
   }, 15 * MINUTE)
-  afterAll(() => rm(folder, { recursive: true, force: true }), MINUTE)
+  afterAll(() => rm(directory, { recursive: true, force: true }), MINUTE)
 
-  /** Runs a command in the image, read-only but for one volume, with a network of its own if `alone`. */
+  /** Wraps a command to run in the image, which is read-only except for one volume. */
   function inside(user: string, volume: string, at: string, command: readonly string[]): [string, ...string[]] {
     const script = `
       ip link set lo up 2>/dev/null; mkdir -p "$1$3" && mount --bind "$1" "$1" && mount --bind "$2" "$1$3" &&
@@ -44,14 +44,14 @@ describe.runIf(canBuild)('the image', () => {
   }
 
   async function makeVolume(name: string): Promise<string> {
-    const volume = join(folder, name)
+    const volume = join(directory, name)
     await mkdir(volume)
     await chown(volume, 65532, 0)
     await chmod(volume, 0o775)
     return volume
   }
 
-  test('has the application, git and public roots, and nothing of the tools that made it', async () => {
+  test('contains the application, git and public CA certificates, but no build tools', async () => {
     const { root } = image
     expect((await readdir(join(root, 'app'))).sort()).toEqual([
       'CHANGELOG.md',
@@ -79,18 +79,18 @@ describe.runIf(canBuild)('the image', () => {
     expect(stdout).toBe('terramirror\n')
   })
 
-  test('starts as it says, with a read-only root, as process 1; its own health check finds it well; it stops at SIGTERM', async () => {
+  test('runs its entry point as PID 1 on a read-only root, passes its health check, and stops on SIGTERM', async () => {
     const volume = await makeVolume('volume')
     const namespaces = ['--mount', '--net', '--pid', '--fork', '--kill-child']
     const child = spawn('unshare', [...namespaces, ...inside(image.user, volume, '/data', image.command)])
     onTestFinished(() => void child.kill('SIGKILL'))
     const output = text(child.stderr)
-    let told = ''
+    let banner = ''
     for await (const chunk of child.stdout) {
-      told += chunk
-      if (told.includes('terraform init')) break
+      banner += chunk
+      if (banner.includes('terraform init')) break
     }
-    expect(told).toContain('https://localhost:8443/providers/')
+    expect(banner).toContain('https://localhost:8443/providers/')
     const [pid = ''] = (await readFile(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')).split(' ')
     const check = ['chroot', `--userspec=${image.user}`, '/', 'env', '-C', image.workdir, ...image.healthCheck]
     const enter = ['--target', pid, '--mount', '--net', '--pid', '--root']
@@ -102,7 +102,7 @@ describe.runIf(canBuild)('the image', () => {
     expect(await output).toContain('"msg":"stopped"')
   })
 
-  test('serves a provider and its own command as a user that nobody knows, on a volume of another user', async () => {
+  test('serves a provider and the installer as an arbitrary UID, on a volume that another user owns', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const volume = await makeVolume('foreign')

@@ -44,7 +44,7 @@ describe('the Dockerfile', () => {
     for (const { base } of readDockerfile(DOCKERFILE, { BASE })) expect(base).toBe(BASE)
   })
 
-  test('leaves the tools of the build behind: all that the image gets is the application and its configuration', () => {
+  test('copies only the application and its configuration into the final image', () => {
     const copies = image.instructions.filter(({ keyword }) => keyword === 'COPY')
     expect(copies.map(({ text, flags }) => [flags.from, text])).toEqual([
       [undefined, 'packaging/files/image-config.yaml /etc/terramirror/config.yaml'],
@@ -52,9 +52,9 @@ describe('the Dockerfile', () => {
     ])
   })
 
-  test('starts without a shell as a user that is not root, in a group that any user may have', () => {
+  test('starts the mirror without a shell, as a non-root user in group 0', () => {
     const node = ['node', '--max-semi-space-size=2', '/app/dist/terramirror.js']
-    // Node.js does not wait for processes that it inherits as the first one of a container.
+    // As PID 1 of a container, Node.js does not reap the processes that it inherits.
     expect(JSON.parse(only('ENTRYPOINT'))).toEqual(['tini', '-s', '--', ...node])
     expect(JSON.parse(only('CMD'))).toEqual(['serve'])
     expect(only('USER')).toBe('65532:0')
@@ -82,7 +82,7 @@ describe('the Dockerfile', () => {
     for (const pair of Object.entries(VARIABLES)) expect(only('ENV').split(' ')).toContain(pair.join('='))
   })
 
-  test('says what it is in OCI labels, with the version and revision that it was built from', () => {
+  test('sets OCI labels, including the version and revision of the build', () => {
     const built = readDockerfile(DOCKERFILE, { VERSION: '1.2.3', REVISION: 'abc' }).at(-1)
     const labels = pairsOf(built?.instructions.find(({ keyword }) => keyword === 'LABEL')?.text ?? '')
     const manifest = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8'))
@@ -95,7 +95,7 @@ describe('the Dockerfile', () => {
     })
   })
 
-  test('gets no file from a working folder but those that it copies', async () => {
+  test('has a .dockerignore that allows only the paths that the Dockerfile copies', async () => {
     const ignored = (await readFile(join(PROJECT, '.dockerignore'), 'utf8'))
       .split('\n')
       .filter((line) => /^[^#]/.test(line))
@@ -109,38 +109,38 @@ describe('the Dockerfile', () => {
     expect(new Set(kept)).toEqual(new Set(copied.map((path) => `!${path.split('/')[0]}`)))
   })
 
-  test('brings a configuration under which other machines reach it, and its data is in the volume', async () => {
+  test('includes a configuration that listens on all interfaces and stores data in the volume', async () => {
     const config = parse(await readFile(join(PROJECT, 'packaging/files/image-config.yaml'), 'utf8'))
     expect(config).toEqual({ listen: { host: '::' }, dataDir: '/data' })
   })
 })
 
-describe.runIf(canIsolate)('the application as a container has it', () => {
-  let folder: string
+describe.runIf(canIsolate)('the application in a container-like environment', () => {
+  let directory: string
   let main: string
 
   beforeAll(async () => {
-    folder = await mkdtemp(join(tmpdir(), 'test-image-'))
-    await chmod(folder, 0o755)
-    await writeApplication(join(folder, 'app'))
-    main = join(folder, 'app/dist/terramirror.js')
-    await copyFile(join(PROJECT, 'packaging/files/image-config.yaml'), join(folder, 'config.yaml'))
+    directory = await mkdtemp(join(tmpdir(), 'test-image-'))
+    await chmod(directory, 0o755)
+    await writeApplication(join(directory, 'app'))
+    main = join(directory, 'app/dist/terramirror.js')
+    await copyFile(join(PROJECT, 'packaging/files/image-config.yaml'), join(directory, 'config.yaml'))
   })
 
-  afterAll(() => rm(folder, { recursive: true, force: true }))
+  afterAll(() => rm(directory, { recursive: true, force: true }))
 
-  /** A volume as Kubernetes and Docker mount it: of another user, open to group 0. */
+  /** A volume as Kubernetes and Docker mount it: owned by another user, and writable by group 0. */
   async function makeVolume(name: string, mode = 0o775): Promise<string> {
-    await mkdir(join(folder, name))
-    await chmod(join(folder, name), mode)
-    return join(folder, name)
+    await mkdir(join(directory, name))
+    await chmod(join(directory, name), mode)
+    return join(directory, name)
   }
 
-  test('serves as a user that nobody knows, with a read-only root and one volume of another user', async () => {
+  test('serves as an arbitrary UID, with a read-only root and a volume that another user owns', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const volume = await makeVolume('volume')
-    // All is read-only but the volume: not even a place for temporary files.
+    // Everything except the volume is read-only, even the temporary directory.
     const script = 'mount --bind "$1" "$1" && mount -o remount,bind,ro / && shift && exec "$@"'
     const isolated = ['unshare', '--mount', 'sh', '-c', script, 'sh', volume] as const
     await using mirror = await spawnMirror({
@@ -157,11 +157,11 @@ describe.runIf(canIsolate)('the application as a container has it', () => {
     expect(await once(checked, 'exit')).toEqual([0, null])
   })
 
-  test('says in one line what is wrong with a volume that it may not write', async () => {
+  test('exits with a one-line error if the volume is not writable', async () => {
     const volume = await makeVolume('closed', 0o755)
-    const [command, ...args] = readOnly(join(folder, 'app'), asStranger([process.execPath, main]))
+    const [command, ...args] = readOnly(join(directory, 'app'), asStranger([process.execPath, main]))
     const child = spawn(command, [...args, 'serve', '--set', `dataDir=${volume}/data`], {
-      cwd: folder,
+      cwd: directory,
       env: PROCESS_ENV,
     })
     const [[code], stderr] = await Promise.all([once(child, 'exit'), text(child.stderr)])
@@ -172,7 +172,7 @@ describe.runIf(canIsolate)('the application as a container has it', () => {
   })
 
   test.each(['"msg":"configuration"', 'terraform init'])(
-    'as process 1 it stops at SIGTERM, also one after %s',
+    'stops cleanly as PID 1 if SIGTERM arrives right after it prints %s',
     async (mark) => {
       const volume = await makeVolume(`volume-${mark.length}`)
       const config = ['--set', `dataDir=${volume}`, '--set', 'listen.port=0', '--set', 'log.level=debug']

@@ -15,30 +15,28 @@ import { hasPrograms, requires } from '../prerequisites.ts'
 import { BASE_ENV, quote } from '../programs.ts'
 import { COPY_DEPENDENCIES } from './copy-dependencies.ts'
 
-/*
- * What npm makes of the project, and what people get who install that. npm asks the package registry, as `npm ci` does.
- */
+/** Tests packing and installing the project with npm. npm contacts the package registry, as `npm ci` does. */
 
 const run = promisify(execFile)
 const MINUTE = 60_000
 
-let folder: string
-/** A clone of the project as it is here, with its last changes. */
+let directory: string
+/** A clone of the working tree, including uncommitted changes. */
 let clone: string
 let commit: string
 
 beforeAll(async () => {
   // On the disk, not in memory: each installation is more than 200 MB, most of it Node.js.
-  folder = await mkdtemp('/var/tmp/test-install-')
-  await chmod(folder, 0o755)
-  clone = join(folder, 'clone')
+  directory = await mkdtemp('/var/tmp/test-install-')
+  await chmod(directory, 0o755)
+  clone = join(directory, 'clone')
   const script = `
     mkdir "$1" && cd "$2" && git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$1" &&
     ${COPY_DEPENDENCIES} && cd "$1" && git init -q && git add . &&
     git -c user.name=test -c user.email=test@example.test commit -qm test && git rev-parse --short=12 HEAD`
   commit = (await run('sh', ['-c', script, 'sh', clone, PROJECT], { maxBuffer: 1e8 })).stdout.trim()
 })
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
 const NODES = {
   'Node.js 20': findPrograms('node').findLast((program) => majorOf(program) === 20),
@@ -54,16 +52,16 @@ function majorOf(node: string): number {
 
 /** The environment of someone who has this Node.js on the PATH, with its own npm if it has one. */
 async function environmentWith(node: string): Promise<NodeJS.ProcessEnv> {
-  const bin = await mkdtemp(join(folder, 'bin-'))
+  const bin = await mkdtemp(join(directory, 'bin-'))
   await symlink(node, join(bin, 'node'))
   const npm = join(dirname(node), 'npm')
   if (existsSync(npm)) await symlink(npm, join(bin, 'npm'))
-  // Without the folders that `npm test` puts before it.
-  const path = (process.env.PATH ?? '').split(delimiter).filter((place) => !place.includes('node_modules'))
+  // Removes the directories that `npm test` prepends to the PATH.
+  const path = (process.env.PATH ?? '').split(delimiter).filter((entry) => !entry.includes('node_modules'))
   return { ...inject('userEnvironment'), PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
 }
 
-/** Each git URL installs all dependencies and builds, which takes minutes, so only `npm run test:package` tries them. */
+/** Installing from a git URL fetches all dependencies and builds for minutes, so only `test:package` does it. */
 const SOURCES = [
   { source: 'the packed file', node: INSTALLING_NODE, prepare: packFile },
   ...Object.entries(NODES).flatMap(([name, node]) =>
@@ -73,28 +71,28 @@ const SOURCES = [
   ),
 ]
 
-describe.runIf(hasPrograms('script')).each(SOURCES)('$source', ({ source, node, prepare }) => {
+describe.runIf(hasPrograms('script')).each(SOURCES)('npm install from $source', ({ source, node, prepare }) => {
   let prefix: string
   let command: string
   let terminal: string
 
   beforeAll(async () => {
-    prefix = join(folder, source)
+    prefix = join(directory, source)
     command = join(prefix, 'bin/terramirror')
     const env = await environmentWith(node)
     const install = 'npm install --global --prefix "$TARGET" --prefer-offline --loglevel=warn --no-progress "$SOURCE"'
-    const options = { cwd: folder, env: { ...env, TARGET: prefix, SOURCE: await prepare(env) } }
+    const options = { cwd: directory, env: { ...env, TARGET: prefix, SOURCE: await prepare(env) } }
     terminal = (await run('script', ['--quiet', '--return', '--command', install, '/dev/null'], options)).stdout
   }, 10 * MINUTE)
 
-  test("installs all files outside npm's cache, and shows what it builds", async () => {
+  test("installs all files outside npm's cache, and prints progress if it has to build", async () => {
     expect(await realpath(command)).toBe(join(prefix, 'lib/node_modules/terramirror/dist/terramirror.js'))
     expect(terminal).not.toContain('TAR_ENTRY_ERROR')
     expect(/installing the build tools.*building the program/s.test(terminal)).toBe(prepare !== packFile)
   })
 
   test.for(Object.entries(NODES))(
-    'installs a command that tells its commit, serves, and stops, with %s on the PATH',
+    'installs a command that prints its commit, serves and stops, with %s on the PATH',
     async ([, node], { skip }) => {
       const env = await environmentWith(node ?? skip())
       expect((await run(command, ['--version'], { env })).stdout).toMatch(`(commit ${commit})\n`)
@@ -131,7 +129,7 @@ test.runIf(hasOldNode)(
 describe.runIf(hasOldNode)('installing with Node.js 20', () => {
   /** Runs our `prepare` script in a project whose only dependency is Node.js 24, and only on Linux. */
   async function install({ os, build = 'true' }: { os: string; build?: string }) {
-    const cwd = await mkdtemp(join(folder, 'project-'))
+    const cwd = await mkdtemp(join(directory, 'project-'))
     const node = join(cwd, 'node')
     await mkdir(node)
     await writeFile(join(node, 'package.json'), JSON.stringify({ name: 'node', version: '24.0.0', bin: 'run' }))
@@ -144,7 +142,7 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
     return spawnSync('npm', ['install', '--offline', '--no-update-notifier'], { cwd, env, encoding: 'utf8' })
   }
 
-  test('says in one sentence what to do on a system for which we supply no Node.js 24', async () => {
+  test('tells the user to install Node.js 24 on a system for which we do not supply it', async () => {
     const { status, stderr } = await install({ os: 'darwin' })
     expect(status).toBe(1)
     expect(stderr.replace(/^npm .*\n/gm, '')).toMatch(/^terramirror: Node\.js 20.* install Node\.js 24 or newer .*\n$/)
@@ -155,15 +153,15 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
     expect(await install({ os: 'linux' })).toMatchObject({ status: 0, stderr })
   })
 
-  test('ends with the error of a failed build', async () => {
+  test('exits with the error output and exit code of a failed build', async () => {
     const { status, stderr } = await install({ os: 'linux', build: 'echo broken; exit 3' })
     expect(status).toBe(3)
     expect(stderr.replace(/^npm .*\n/gm, '')).toMatch(/\nbroken\n$/)
   })
 })
 
-/** `npm pack` in a clone; tells the file. */
+/** Runs `npm pack` in the clone, and returns the path of the tarball. */
 async function packFile(env: NodeJS.ProcessEnv): Promise<string> {
-  const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', folder], { cwd: clone, env })
-  return join(folder, stdout.trim().split('\n').at(-1) ?? '')
+  const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', directory], { cwd: clone, env })
+  return join(directory, stdout.trim().split('\n').at(-1) ?? '')
 }

@@ -12,7 +12,7 @@ import { verifyPackagedNode } from '../../packaging/official-node.ts'
 import { createOriginKey } from '../fixtures/origin/origin-key.ts'
 import { makeTempFolder } from '../server/store/temp-folder.ts'
 
-const [releaser, stranger] = await Promise.all([createOriginKey(), createOriginKey()])
+const [releaser, untrustedKey] = await Promise.all([createOriginKey(), createOriginKey()])
 const { version } = findLocked(nodePackage('arm64'))
 const NAME = `node-v${version}-linux-arm64`
 const FINGERPRINT = releaser.fingerprint.toUpperCase()
@@ -22,10 +22,10 @@ const SIGNATURE = `${SUMS}.sig`
 const KEY = `/${FINGERPRINT}.asc`
 
 async function pack(path: string, content: string): Promise<Buffer> {
-  await using folder = await makeTempFolder()
-  await mkdir(dirname(join(folder.path, path)), { recursive: true })
-  await writeFile(join(folder.path, path), content)
-  return execFileSync('tar', ['-cz', path], { cwd: folder.path })
+  await using directory = await makeTempFolder()
+  await mkdir(dirname(join(directory.path, path)), { recursive: true })
+  await writeFile(join(directory.path, path), content)
+  return execFileSync('tar', ['-cz', path], { cwd: directory.path })
 }
 
 async function createRelease(binary: string, { key = releaser, listedAs = NAME } = {}) {
@@ -41,14 +41,14 @@ async function verify(binary: string, files: Record<string, Buffer | string | un
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
-  await using folder = await makeTempFolder()
-  const file = join(folder.path, 'package.tar.gz')
+  await using directory = await makeTempFolder()
+  const file = join(directory.path, 'package.tar.gz')
   await writeFile(file, await pack('terramirror/node/bin/node', binary))
   await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [FINGERPRINT] })
 }
 
 const official = await createRelease('official')
-const forged = await createRelease('changed', { key: stranger })
+const forged = await createRelease('changed', { key: untrustedKey })
 const unlisted = await createRelease('changed', { listedAs: 'node-v1.0.0-linux-arm64' })
 
 test('a package with the official Node.js is accepted', async () => {

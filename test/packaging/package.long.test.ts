@@ -17,15 +17,15 @@ const MINUTE = 60_000
 /** ELF machine (e_machine) of each architecture. */
 const MACHINES = { x64: 0x3e, arm64: 0xb7 } as const
 
-let folder: string
+let directory: string
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-packages-'))
+  directory = await mkdtemp(join(tmpdir(), 'test-packages-'))
 })
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
-/** A copy of the project as git has it, built in there with this umask. Tells the folder of the packages. */
+/** Copies the tracked files of the project, and builds there with this umask. Returns the output directory. */
 async function build(name: string, umask: string): Promise<string> {
-  const copy = join(folder, name)
+  const copy = join(directory, name)
   const script = `
     umask ${umask} && mkdir -p "$1" && cd "$2" && git ls-files -z | xargs -0 cp --parents -t "$1" &&
     ${COPY_DEPENDENCIES} && cd "$1" && npm run --silent package`
@@ -34,7 +34,7 @@ async function build(name: string, umask: string): Promise<string> {
   return join(copy, 'build')
 }
 
-test('two builds in different folders give equal bytes; each has the Node.js of its architecture', {
+test('builds in different directories give identical packages, each with the Node.js of its architecture', {
   timeout: 10 * MINUTE,
 }, async () => {
   const one = await build('one', '022')
@@ -46,12 +46,12 @@ test('two builds in different folders give equal bytes; each has the Node.js of 
   expect(await readdir(one)).toEqual(names)
   expect(await readdir(two)).toEqual(names)
   expect(await readFile(join(two, 'SHA256SUMS'), 'utf8')).toBe(await readFile(join(one, 'SHA256SUMS'), 'utf8'))
-  for (const place of [one, two]) await run('sha256sum', ['--check', '--strict', 'SHA256SUMS'], { cwd: place })
+  for (const output of [one, two]) await run('sha256sum', ['--check', '--strict', 'SHA256SUMS'], { cwd: output })
 
   for (const [architecture, machine] of Object.entries(MACHINES)) {
     const archive = (await readdir(one)).find((name) => name.includes(architecture)) ?? ''
-    await run('tar', ['-xzf', join(one, archive), '-C', folder])
-    const root = join(folder, archive.replace('.tar.gz', ''))
+    await run('tar', ['-xzf', join(one, archive), '-C', directory])
+    const root = join(directory, archive.replace('.tar.gz', ''))
     await run('sha256sum', ['--check', '--strict', '--quiet', 'SHA256SUMS'], { cwd: root })
     expect(await elfMachine(join(root, 'node/bin/node'))).toBe(machine)
     expect(await readFile(join(root, 'sbom.cdx.json'), 'utf8')).toContain(`"node-linux-${architecture}"`)

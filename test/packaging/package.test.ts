@@ -18,34 +18,34 @@ import { readOnly } from './stranger.ts'
 const run = promisify(execFile)
 const TIME = 1_700_000_000
 
-let folder: string
+let directory: string
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-package-'))
-  await chmod(folder, 0o755)
+  directory = await mkdtemp(join(tmpdir(), 'test-package-'))
+  await chmod(directory, 0o755)
 })
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
-describe('the archive', () => {
+describe('the package tarball', () => {
   async function pack(parent: string, order: readonly string[], mode: number): Promise<Buffer> {
-    await mkdir(join(folder, parent, 'top/inner'), { recursive: true })
+    await mkdir(join(directory, parent, 'top/inner'), { recursive: true })
     for (const name of order) {
-      const file = join(folder, parent, 'top', name)
+      const file = join(directory, parent, 'top', name)
       await writeFile(file, `text of ${name}\n`.repeat(5000))
       await chmod(file, name === 'run' ? mode | 0o100 : mode)
       await utimes(file, Math.random() * 1e9, Math.random() * 1e9)
     }
-    const file = join(folder, `${parent}.tar.gz`)
-    await writeArchive(file, { parent: join(folder, parent), name: 'top', time: TIME })
+    const file = join(directory, `${parent}.tar.gz`)
+    await writeArchive(file, { parent: join(directory, parent), name: 'top', time: TIME })
     return readFile(file)
   }
 
-  test('of equal files has equal bytes, by any user, at any time and place, in any order', async () => {
+  test('the same files give an identical tarball, regardless of umask, time, location and order', async () => {
     const one = await pack('one', ['b', 'a', 'run', 'inner/c'], 0o600)
     const two = await pack('another', ['inner/c', 'run', 'a', 'b'], 0o664)
     expect(two.equals(one)).toBe(true)
     expect([...one.subarray(0, 10)]).toEqual([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255])
     expect(gunzipSync(one).length).toBeGreaterThan(200_000)
-    const { stdout } = await run('tar', ['-tvf', join(folder, 'one.tar.gz'), '--full-time', '--utc'])
+    const { stdout } = await run('tar', ['-tvf', join(directory, 'one.tar.gz'), '--full-time', '--utc'])
     expect(stdout.match(/^\S+ \S+/gm)).toEqual([
       'drwxr-xr-x 0/0',
       '-rw-r--r-- 0/0',
@@ -57,14 +57,14 @@ describe('the archive', () => {
     expect(stdout.match(/2023-11-14 22:13:20/g)).toHaveLength(6)
   })
 
-  test('that tar cannot make is an error with its words', async () => {
-    const file = join(folder, 'none.tar.gz')
-    await expect(writeArchive(file, { parent: folder, name: 'nothing-here', time: TIME })).rejects.toThrow(
+  test("a tar failure is reported with tar's error output", async () => {
+    const file = join(directory, 'none.tar.gz')
+    await expect(writeArchive(file, { parent: directory, name: 'nothing-here', time: TIME })).rejects.toThrow(
       /nothing-here/,
     )
   })
 
-  test('takes its time from SOURCE_DATE_EPOCH, else from the last commit', async () => {
+  test('the build time comes from SOURCE_DATE_EPOCH, or else from the last commit', async () => {
     expect(await findBuildTime({ SOURCE_DATE_EPOCH: '12345' })).toBe(12345)
     await expect(findBuildTime({ SOURCE_DATE_EPOCH: 'today' })).rejects.toThrow('SOURCE_DATE_EPOCH')
     const { stdout } = await run('git', ['log', '-1', '--format=%ct'], { cwd: PROJECT })
@@ -77,13 +77,13 @@ describe(`the package for linux-${process.arch}`, () => {
 
   beforeAll(async () => {
     const architecture = process.arch as Architecture
-    const file = await writePackage({ architecture, folder: join(folder, 'out'), time: TIME, level: 1 })
+    const file = await writePackage({ architecture, folder: join(directory, 'out'), time: TIME, level: 1 })
     expect(basename(file)).toMatch(/^terramirror-\d+\.\d+\.\d+-linux-(x64|arm64)\.tar\.gz$/)
-    await run('tar', ['-xzf', file, '-C', folder])
-    root = join(folder, basename(file, '.tar.gz'))
+    await run('tar', ['-xzf', file, '-C', directory])
+    root = join(directory, basename(file, '.tar.gz'))
   })
 
-  test('has a sum for every file, and they agree', async () => {
+  test('lists a correct checksum for every file in SHA256SUMS', async () => {
     await run('sha256sum', ['--check', '--strict', '--quiet', 'SHA256SUMS'], { cwd: root })
     const entries = await readdir(root, { recursive: true, withFileTypes: true })
     const files = entries
@@ -93,7 +93,7 @@ describe(`the package for linux-${process.arch}`, () => {
     expect(listed?.toSorted()).toEqual(files.filter((name) => name !== 'SHA256SUMS').sort())
   })
 
-  test('holds the licence of everything in it, and a list of that without time or place', async () => {
+  test('includes all third-party licenses, and an SBOM without a timestamp or serial number', async () => {
     const sbom = await readFile(join(root, 'sbom.cdx.json'), 'utf8')
     const { components, serialNumber, metadata, dependencies } = JSON.parse(sbom)
     expect({ serialNumber, time: metadata.timestamp }).toEqual({})
@@ -103,27 +103,27 @@ describe(`the package for linux-${process.arch}`, () => {
     const refs = new Set([metadata.component, ...components].map((each: Record<string, string>) => each['bom-ref']))
     expect(dependencies.map(({ ref }: { ref: string }) => ref)).toEqual([...refs])
     for (const { dependsOn } of dependencies) for (const ref of dependsOn) expect(refs).toContain(ref)
-    const licences = await readFile(join(root, 'lib/THIRD-PARTY-LICENSES.txt'), 'utf8')
+    const licenses = await readFile(join(root, 'lib/THIRD-PARTY-LICENSES.txt'), 'utf8')
     for (const { name, version } of components) {
-      if (!name.startsWith('node-linux-')) expect(licences).toContain(`\n${name} ${version} (`)
+      if (!name.startsWith('node-linux-')) expect(licenses).toContain(`\n${name} ${version} (`)
     }
-    expect(licences).toContain('GNU LESSER GENERAL PUBLIC LICENSE')
+    expect(licenses).toContain('GNU LESSER GENERAL PUBLIC LICENSE')
     expect(await readFile(join(root, 'node/LICENSE'), 'utf8')).toContain('Node.js is licensed')
   })
 
-  test('tells nothing of the machine that it was made on', async () => {
-    const places = [PROJECT.replace(/\/$/, ''), folder, 'terramirror-package-']
-    const found = spawnSync('grep', ['-rIlF', ...places.flatMap((place) => ['-e', place]), root], { encoding: 'utf8' })
+  test('contains no paths of the build machine', async () => {
+    const paths = [PROJECT.replace(/\/$/, ''), directory, 'terramirror-package-']
+    const found = spawnSync('grep', ['-rIlF', ...paths.flatMap((path) => ['-e', path]), root], { encoding: 'utf8' })
     expect({ found: found.stdout, status: found.status }).toEqual({ found: '', status: 1 })
   })
 
   test('serves from a read-only tree in an empty environment, through a link, and stops at SIGTERM', async () => {
     await using origin = await startOrigin()
     const { sha256 } = (await origin.publish({ provider: 'acme/widget', version: '1.0.0' })).package('linux_amd64')
-    await mkdir(join(folder, 'links'))
-    await symlink(join(root, 'terramirror'), join(folder, 'links/absolute'))
-    await symlink('absolute', join(folder, 'links/relative'))
-    const link = join(folder, 'links/relative')
+    await mkdir(join(directory, 'links'))
+    await symlink(join(root, 'terramirror'), join(directory, 'links/absolute'))
+    await symlink('absolute', join(directory, 'links/relative'))
+    const link = join(directory, 'links/relative')
     await using mirror = await spawnMirror({ origin, program: readOnly(root, ['env', '-i', link]) })
     expect((await mirror.ask('/healthz')).json()).toEqual({ status: 'ok' })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
@@ -137,9 +137,9 @@ describe(`the package for linux-${process.arch}`, () => {
   })
 
   const hasSystemd = hasPrograms('systemd-analyze')
-  test.runIf(hasSystemd)('brings a unit that systemd understands and finds hardened', async () => {
+  test.runIf(hasSystemd)('includes a systemd unit that systemd-analyze accepts and rates as hardened', async () => {
     const text = await readFile(join(root, 'systemd/terramirror.service'), 'utf8')
-    const unit = join(folder, 'terramirror.service')
+    const unit = join(directory, 'terramirror.service')
     await writeFile(unit, text.replaceAll('/opt/terramirror/', `${root}/`))
     const { stderr } = await run('systemd-analyze', ['verify', '--man=no', unit])
     expect(stderr).toBe('')

@@ -20,7 +20,7 @@ const DOWNLOAD = `const config = require('fs').readFileSync(process.env.TERRAFOR
   fetch(url).then((each) => each.json()).then((each) => fetch(new URL(each.download_url, url))).then((each) => each.bytes())
     .then((bytes) => console.log(require('crypto').hash('sha256', bytes)))`
 
-describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
+describe.runIf(canIsolate && hasPrograms('debootstrap'))('the client commands on Windows', () => {
   const opened = new AsyncDisposableStack()
   const builtIn = { TERRAMIRROR_CONFIG_DIR: 'C:\\settings', TERRAMIRROR_CACHE_DIR: 'C:\\my cache' }
   let team: Record<string, string>
@@ -84,8 +84,8 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
     expect(await wine.terramirror(['exec', '--', 'tool.cmd', 'two\nlines'], 'work', env)).toMatchObject({ code: 126 })
   })
 
-  test('exec ends with the exit code of a program, or with 127 if there is none', async () => {
-    const exec = async (...words: string[]) => (await wine.terramirror(['exec', '--', ...words], 'work', team)).code
+  test("exec exits with the program's exit code, or with 127 if the program is not found", async () => {
+    const exec = async (...args: string[]) => (await wine.terramirror(['exec', '--', ...args], 'work', team)).code
     expect(await exec('node', '--eval', 'process.exit(42)')).toBe(42)
     expect(await exec('no-such-program')).toBe(127)
   })
@@ -104,7 +104,7 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
     }
   })
 
-  test('lock completes a lock file, and exec prepares its provider', async () => {
+  test('lock adds missing hashes to a lock file, and exec unpacks the locked provider', async () => {
     await write({
       'root/main.tf': requireProviders({ widget: '1.0.0' }),
       [`root/${LOCK_FILE}`]: `provider "${HOST}/acme/widget" {\r\n  version = "1.0.0"\r\n}\r\n`,

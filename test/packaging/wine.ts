@@ -21,8 +21,8 @@ export interface WindowsRun {
 }
 
 /**
- * A new Windows user's machine: Wine in a Debian chroot, with Node.js for Windows and the built program. It has its own mount
- * and PID namespaces, so no mount or process outlives it. Needs root and debootstrap.
+ * A fresh Windows machine: Wine in a Debian chroot, with Node.js for Windows and the built program. It has its own
+ * mount and PID namespaces, so no mount or process outlives it. Needs root and debootstrap.
  */
 export class Wine implements AsyncDisposable {
   readonly #prefix: string

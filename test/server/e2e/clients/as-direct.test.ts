@@ -11,19 +11,19 @@ import {
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
 
-const DOCUMENTS = ['discovery', 'versions', 'download', 'sums', 'signature'] as const
+const METADATA_KINDS = ['discovery', 'versions', 'download', 'sums', 'signature'] as const
 const PLATFORMS = [
   ...['amd64', 'arm64', '386', 'arm'].flatMap((arch) => [`linux_${arch}`, `freebsd_${arch}`, `windows_${arch}`]),
   ...['darwin_amd64', 'darwin_arm64'],
 ]
 /**
- * From 4 s on, two documents in a row do not fit into one answer. At 5 s, OpenTofu has half a second to spare, which needs
- * a quiet machine.
+ * From 4 s on, two sequential origin requests exceed the deadline of one response. At 5 s, OpenTofu has only half a
+ * second to spare, which requires an idle machine.
  */
 const SLOW_MS = CLIENT?.product === 'OpenTofu' && process.env.HEAVY === undefined ? 4_200 : 5_000
 const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
 
-/** What `init` comes to: exit code, what is installed, and the checksums of that in the lock file. */
+/** Runs `init`, and returns the exit code, the installed providers and their checksums in the lock file. */
 async function init(cliConfig: string, caPem: string, versions: Readonly<Record<string, string>>) {
   const required = Object.fromEntries(
     Object.entries(versions).map(([name, version]) => [name, { source: `${HOST}/acme/${name}`, version }]),
@@ -34,7 +34,7 @@ async function init(cliConfig: string, caPem: string, versions: Readonly<Record<
   return { result: { code, installed: await workspace.installed(), checksums }, output }
 }
 
-/** Limits every client of an origin together, and does not say for how long. */
+/** Applies one rate limit to all clients of an origin, without a Retry-After header. */
 function limitRequests(origin: TestOrigin, perSecond: number): void {
   let taken: number[] = []
   const isOver = (): boolean => {
@@ -47,22 +47,28 @@ function limitRequests(origin: TestOrigin, perSecond: number): void {
   origin.fault({ when: isOver }, { status: 429 })
 }
 
-const troubles: [string, (origin: TestOrigin) => void][] = [
-  ['takes 30 requests a second, and gives no hint', (origin) => limitRequests(origin, 30)],
+const faultCases: [string, (origin: TestOrigin) => void][] = [
   [
-    'answers only for the platform that is needed',
+    'matches a direct init if the origin allows 30 requests a second and sends no Retry-After',
+    (origin) => limitRequests(origin, 30),
+  ],
+  [
+    'matches a direct init if the origin responds only for the current platform',
     (origin) =>
       origin.fault({ kind: 'download', when: ({ platform }) => platform !== CURRENT_PLATFORM }, { drop: true }),
   ],
-  ['has one provider less than is needed', (origin) => origin.fault({ provider: 'acme/two' }, { status: 503 })],
+  [
+    'matches a direct init if the origin returns 503 for one required provider',
+    (origin) => origin.fault({ provider: 'acme/two' }, { status: 503 }),
+  ],
 ]
 
-describe.runIf(terraformAvailable())('init through the mirror ends as without it, if the origin', () => {
-  test(`takes ${SLOW_MS} ms for each document, for the newest version and for an older one`, async () => {
+describe.runIf(terraformAvailable())('init through the mirror, compared with a direct init', () => {
+  test(`installs the same newest or older version if each metadata response takes ${SLOW_MS} ms`, async () => {
     await using origin = await startOrigin()
     const versions = ['1.0.0', '1.1.0']
     for (const version of versions) await origin.publish({ provider: 'acme/one', version, platforms: PLATFORMS })
-    origin.fault({ kind: DOCUMENTS }, { delayMs: SLOW_MS })
+    origin.fault({ kind: METADATA_KINDS }, { delayMs: SLOW_MS })
     const compare = async (version: string) => {
       await using mirror = await startMirror({ origin })
       const [direct, mirrored] = await Promise.all([
@@ -75,14 +81,14 @@ describe.runIf(terraformAvailable())('init through the mirror ends as without it
     await Promise.all(versions.map(compare))
   })
 
-  for (const [trouble, make] of troubles) {
-    test(trouble, async () => {
+  for (const [title, injectFault] of faultCases) {
+    test(title, async () => {
       await using origin = await startOrigin()
       for (const name of Object.keys(PROVIDERS)) {
         await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms: PLATFORMS })
       }
       await using mirror = await startMirror({ origin })
-      make(origin)
+      injectFault(origin)
       const direct = await init(hostConfig(HOST, origin.services()), origin.caPem, PROVIDERS)
       const mirrored = await init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, PROVIDERS)
       expect(mirrored.result, mirrored.output).toEqual(direct.result)
