@@ -11,7 +11,7 @@ import type { Caller, Credentials, Gate, LoginAccount, SignedOwner } from './gat
 import type { Identities } from './identities.ts'
 import type { SignedLinks } from './signed-links.ts'
 
-const MAX_REMEMBERED_JWTS = 10_000
+const MAX_CACHED_JWTS = 10_000
 /** A static token, even in stray quotes, or a JWT that was cut off. */
 const OWN_TOKEN = new RegExp(`\\b${TOKEN_PREFIX}|^eyJ[\\w-]*\\.[\\w-]*$`)
 const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
@@ -22,7 +22,7 @@ export interface AuthGateParts {
   /** The view of a named policy, or of the global policy alone. */
   readonly viewOf: (policy: string | undefined) => View
   readonly links: SignedLinks
-  /** Undefined if there are none. */
+  /** Undefined if no OIDC identities are configured. */
   readonly identities: Identities | undefined
   /** Who a session's cookie belongs to, if it is valid. */
   readonly findSession: (cookie: string) => { owner: LoginAccount; holder: TokenHolder | undefined } | undefined
@@ -39,17 +39,17 @@ interface Account extends SignedOwner {
 }
 
 /**
- * The gate of a mirror with `auth`. A link counts before a token in the path, and that before a header. A session counts
- * before a header too, because a browser keeps sending a password that was once entered.
+ * Authenticates the callers of a mirror with `auth`. The order of precedence is: signed link, token in the path,
+ * session, header. A session comes before the header because a browser keeps sending a password that was once entered.
  */
 export class AuthGate implements Gate {
   readonly anonymous: Caller | undefined
   readonly #parts: AuthGateParts
   readonly #accounts = new Map<string, Account>()
-  /** By digest. Only digests are compared, so the time of a look-up says nothing about any token. */
+  /** Static tokens, by digest. Only digests are compared, so the timing of a lookup reveals nothing about any token. */
   readonly #tokens = new Map<string, Account>()
   /** Verified JWTs, by digest. */
-  readonly #jwts = new LRUCache<string, { caller: Caller; validUntil: number }>({ max: MAX_REMEMBERED_JWTS })
+  readonly #jwts = new LRUCache<string, { caller: Caller; validUntil: number }>({ max: MAX_CACHED_JWTS })
 
   constructor(parts: AuthGateParts) {
     const { auth, viewOf } = parts
@@ -66,7 +66,7 @@ export class AuthGate implements Gate {
     if (link !== undefined) return this.#byLink(link, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
-    if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
+    if (owner && holder) return { ...this.#createIdentityCaller(owner.identity, holder), hasSession: true }
     if (token !== undefined) return this.#byHeader(token, requiredIdentity)
     if (session && this.#parts.isStrict && this.#parts.auth.login?.browser)
       throw new MirrorError('TOKEN_EXPIRED', 'your session has ended; sign in again', {})
@@ -85,7 +85,7 @@ export class AuthGate implements Gate {
 
   #byPath(token: string): Caller {
     const account = this.#tokens.get(hash('sha256', token))
-    if (account === undefined) return this.#unknown(token)
+    if (account === undefined) return this.#handleUnknownToken(token)
     const caller = this.#admit(account)
     if (account.inPath) return caller
     const message = 'this token is not accepted in a URL; send it in a header, or ask the operator to set inPath: true'
@@ -101,15 +101,15 @@ export class AuthGate implements Gate {
     const skipped = auth.identities.slice(0, verified?.caller.identityRank).map(({ name }) => name)
     if (verified && now() < verified.validUntil && !skipped.includes(requiredIdentity ?? '')) return verified.caller
     if (identities !== undefined) return this.#byJwt(identities, token, digest, requiredIdentity)
-    // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
-    return (token.startsWith('eyJ') && this.anonymous) || this.#unknown(token)
+    // A job that can request JWTs for its cloud sends one to every mirror, so this is not reported.
+    return (token.startsWith('eyJ') && this.anonymous) || this.#handleUnknownToken(token)
   }
 
   async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
     const decision = await identities.decide(token, requiredIdentity)
-    if (decision === undefined) return this.#unknown(token, requiredIdentity)
+    if (decision === undefined) return this.#handleUnknownToken(token, requiredIdentity)
     if (decision.result === 'yes') {
-      const caller = this.#callerOf(decision.identity, decision.holder)
+      const caller = this.#createIdentityCaller(decision.identity, decision.holder)
       this.#jwts.set(digest, { caller, validUntil: decision.validUntil })
       return caller
     }
@@ -117,11 +117,11 @@ export class AuthGate implements Gate {
     this.#parts.log.info({ err: decision.error }, 'a JWT matches no identity, so its client is treated as anonymous')
     const { fields, cause } = decision.error
     if (fields.holder === undefined) return this.anonymous
-    // If the job then misses something, the operator looks for its project.
+    // If the job then cannot find an item, the operator searches for its project.
     return ignoreToken(this.anonymous, { project: nameOf(fields.holder), ignoredToken: messageOf(cause) })
   }
 
-  #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {
+  #createIdentityCaller({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {
     const caller = this.#accounts.get(name)?.caller
     if (caller === undefined) throw new Error(`there is no identity ${name}`)
     const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }
@@ -129,8 +129,8 @@ export class AuthGate implements Gate {
     return { ...caller, fields: { ...caller.fields, issuer, ...holder }, view, identityRank }
   }
 
-  /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
-  #unknown(token: string, required?: string): Caller {
+  /** With a `host` block, clients send the origin's token. That must not lock them out of anonymous access. */
+  #handleUnknownToken(token: string, required?: string): Caller {
     const isOurs = required || (this.#parts.isStrict && OWN_TOKEN.test(token))
     const hint = this.#parts.auth.login ? `; "terraform login" works only if the provider's access tokens are JWTs` : ''
     if (this.anonymous && !isOurs) return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
@@ -159,7 +159,7 @@ export class AuthGate implements Gate {
   }
 }
 
-/** An anonymous caller whose token is of no use. The log, the console and Terramirror commands report that. */
+/** An anonymous caller whose token is unusable. The log, the console and Terramirror commands report that. */
 function ignoreToken({ view }: Caller, fields: Caller['fields']): Caller {
   return { fields, view: { ...view, id: `${view.id} ${JSON.stringify(fields)}` } }
 }

@@ -13,7 +13,7 @@ import { rulesOf } from './claims.ts'
 import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
 import type { Identities } from './identities.ts'
 
-const FETCH_MS = 20_000
+const FETCH_TIMEOUT_MS = 20_000
 const DISCOVERY_FRESH_MS = 600_000
 /** Anyone can make the mirror redeem a code. */
 const MAX_REDEMPTIONS = 20
@@ -68,7 +68,7 @@ export class OidcBrowserLogin implements BrowserLogin {
       code_challenge: await oidc.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
     })
-    // A form that the provider posts would come without the cookie of the sign-in.
+    // With `form_post`, the provider's response would arrive without the sign-in cookie.
     url.searchParams.delete('response_mode')
     return { url, pending: { state, nonce, verifier, redirectUri } }
   }
@@ -85,30 +85,30 @@ export class OidcBrowserLogin implements BrowserLogin {
         checks,
         resource ? { resource } : {},
       )
-      .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
+      .catch((error: Error) => Promise.reject(toSignInError(error, identity.issuer)))
     const isOurs = resembles(attempt(() => decodeJwt(accessToken))?.aud, identity.audience)
     // An ID token is issued for the client that requested it, and the grant has checked that.
     const byId = await identities.decide(idToken, undefined, identity.audience)
     const decisions = [byId, isOurs ? await identities.decide(accessToken) : undefined]
-    // A claim may be in only one of the tokens, so the first identity that either one reaches counts.
+    // A claim may be in only one of the two tokens, so use the first identity that either token reaches.
     for (const account of this.accounts) {
       const reached = decisions.filter((each) => each?.identity === account.identity)
       const decision = reached.find((each) => each?.result === 'yes') ?? reached[0]
       if (decision?.result === 'yes') return { account, holder: decision.holder }
-      if (decision !== undefined) throw explain(decision.error, identity.issuer)
+      if (decision !== undefined) throw toSignInError(decision.error, identity.issuer)
     }
-    throw explain(byId && 'error' in byId ? byId.error : new Error('it issued no ID token'), identity.issuer)
+    throw toSignInError(byId && 'error' in byId ? byId.error : new Error('it issued no ID token'), identity.issuer)
   }
 
   async #discover(): Promise<oidc.Configuration> {
     const { client, identity, withClient } = this.#parts
-    const signal = AbortSignal.timeout(FETCH_MS)
+    const signal = AbortSignal.timeout(FETCH_TIMEOUT_MS)
     const metadata = await withClient((each) => fetchLoginEndpoints(identity.issuer, each, signal))
     const server: oidc.ServerMetadata = { ...metadata, issuer: identity.issuer }
     const config = new oidc.Configuration(server, client.id, { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS }, oidc.None())
     config[oidc.customFetch] = async (url, { body }) => {
       const post = (form: string, login?: { user: string; password: string }) =>
-        withClient((each) => postToIssuer({ url, form, login, signal: AbortSignal.timeout(FETCH_MS) }, each))
+        withClient((each) => postToIssuer({ url, form, login, signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) }, each))
       if (!client.secret) return await post(String(body))
       // Basic is the standard's default, but providers disagree on how to escape a secret in it.
       const methods = server.token_endpoint_auth_methods_supported ?? []
@@ -125,7 +125,7 @@ export class OidcBrowserLogin implements BrowserLogin {
   }
 }
 
-function explain(error: Error, issuer: string): MirrorError {
+function toSignInError(error: Error, issuer: string): MirrorError {
   if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
     const { holder = {}, reason } = error.fields
     const message = `this mirror does not accept your account: ${reason}; ask its operator about ${nameOf(holder)} and this request id`
@@ -133,11 +133,11 @@ function explain(error: Error, issuer: string): MirrorError {
   }
   const known = [error, error.cause].find((each) => isMirrorError(each))
   if (known !== undefined) return known
-  const isAnswer = error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError
+  const isErrorResponse = error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError
   const detail = error.cause instanceof Error ? error.cause.message : error.message
-  const reason = isAnswer ? `${error.error_description ?? 'it rejected the request'} (${error.error})` : detail
+  const reason = isErrorResponse ? `${error.error_description ?? 'it rejected the request'} (${error.error})` : detail
   const remedy =
-    isAnswer && error.error.endsWith('_client')
+    isErrorResponse && error.error.endsWith('_client')
       ? "The mirror's operator must check auth.login.browser"
       : "Try again, or ask the mirror's operator"
   return new MirrorError('SIGN_IN_FAILED', `the sign-in at ${issuer} failed: ${reason.slice(0, 300)}. ${remedy}`, {})

@@ -11,34 +11,34 @@ export type Match = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: st
 /** Compares the issuer, the audience and the claims of a token with an identity. */
 export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): Match {
   const { name, issuer, audience, admin } = identity
-  // Some providers call every address unverified, so only an admin role depends on it.
+  // Some providers mark every email address as unverified, so only an admin role requires verification.
   const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
   const unmatched = findUnmatched({ ...identity.claims, ...verified }, claims)
-  const differing = unmatched.find(([claim]) => !isLeftOut(claims, claim, isStrict))
+  const differing = unmatched.find(([claim]) => !isClaimOmitted(claims, claim, isStrict))
   const misdirected = claims.iss === issuer ? ['aud', audience] : ['iss', issuer]
   const certain = isAddressedTo(identity, claims) ? differing : misdirected
   const [claim, pattern] = certain ?? unmatched[0] ?? []
   if (claim === undefined) return { result: 'yes' }
   const value = JSON.stringify(findClaim(claims, claim))?.slice(0, 120)
-  const mismatch = `${name} requires ${claim} to match "${pattern}", but the claim is ${value ?? 'missing'} for ${toName(claims.sub)}`
+  const mismatch = `${name} requires ${claim} to match "${pattern}", but the claim is ${value ?? 'missing'} for ${toPrintableName(claims.sub)}`
   return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
 }
 
 /** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. */
-function isLeftOut(claims: JWTPayload, name: string, isStrict: boolean): boolean {
+function isClaimOmitted(claims: JWTPayload, name: string, isStrict: boolean): boolean {
   const names = Object.keys(Object(claims._claim_names))
   if (claims.hasgroups === true || claims.hasgroups === 'true') names.push('groups')
   if (isStrict && !claims[name] && isMandatoryClaim(`${claims.iss}`, name)) return true
   return names.some((each) => each === name || each === /[^/.]+/.exec(name)?.[0])
 }
 
-/** True if only the spelling of its audience or issuer rules out a token of this issuer. */
+/** True if the token would match the identity, but for the spelling of its audience or issuer. */
 export function isMisspelledFor(identity: IdentityConfig, claims: JWTPayload): boolean {
   const { result } = matchClaims(identity, { ...claims, iss: identity.issuer, aud: identity.audience })
   return result !== 'no' && resembles(claims.aud, identity.audience) && !isAddressedTo(identity, claims)
 }
 
-/** What links and sessions of an identity are bound to. */
+/** The settings that an identity's links and sessions are bound to. */
 export function rulesOf({ issuer, audience, claims }: IdentityConfig): unknown[] {
   return [issuer, audience, Object.entries(claims).sort()]
 }
@@ -52,24 +52,27 @@ export function trustsUnverifiedEmail({ claims: required }: IdentityConfig, clai
 }
 
 /**
- * The value of a claim, or undefined. `name` is a top-level name, a dotted path (`realm_access.roles`) or a JSON pointer
- * (`/realm_access/roles`). Names may contain dots themselves (`kubernetes.io.namespace`); the longest one wins.
+ * The value of a claim, or undefined. `name` is a top-level name, a dotted path (`realm_access.roles`) or a JSON
+ * pointer (`/realm_access/roles`). Names may contain dots (`kubernetes.io.namespace`), and the longest name wins.
  */
 export function findClaim(claims: unknown, name: string): unknown {
-  const whole = child(claims, name)
+  const whole = getOwnProperty(claims, name)
   if (whole !== undefined) return whole
   if (name.startsWith('/')) {
     const steps = name.split('/').slice(1)
-    return steps.reduce((parent, step) => child(parent, step.replaceAll('~1', '/').replaceAll('~0', '~')), claims)
+    return steps.reduce(
+      (parent, step) => getOwnProperty(parent, step.replaceAll('~1', '/').replaceAll('~0', '~')),
+      claims,
+    )
   }
   for (let dot = name.lastIndexOf('.'); dot > 0; dot = name.lastIndexOf('.', dot - 1)) {
-    const parent = child(claims, name.slice(0, dot))
+    const parent = getOwnProperty(claims, name.slice(0, dot))
     if (parent !== undefined) return findClaim(parent, name.slice(dot + 1))
   }
   return undefined
 }
 
-/** Where GitHub, GitLab, HCP Terraform, Buildkite, Spacelift and Kubernetes name what a job belongs to. */
+/** The claims in which GitHub, GitLab, HCP Terraform, Buildkite, Spacelift and Kubernetes name a job's project. */
 const PROJECT_CLAIMS = [
   'repository',
   'project_path',
@@ -86,32 +89,34 @@ const MAX_NAME_LENGTH = 300
 /** Whom a token was issued to. */
 export function findHolder(claims: unknown): TokenHolder {
   const findText = (names: readonly string[]): string =>
-    toName(names.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''))
+    toPrintableName(
+      names.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''),
+    )
   const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !hasUnverifiedEmail(claims)))
   const project = findText(PROJECT_CLAIMS)
-  const subject = toName(findClaim(claims, 'sub'))
+  const subject = toPrintableName(findClaim(claims, 'sub'))
   return { subject, ...(project && { project }), ...(user && { user }) }
 }
 
-/** Where people enter their own address, an unverified one may be that of a colleague. */
+/** If people can enter their own email address, an unverified address may belong to a colleague. */
 function hasUnverifiedEmail(claims: unknown): boolean {
   return findUnmatched({ email_verified: 'false' }, claims).length === 0
 }
 
-function toName(claim: unknown): string {
+function toPrintableName(claim: unknown): string {
   return (typeof claim === 'object' ? '' : String(claim ?? ''))
     .slice(0, MAX_NAME_LENGTH)
     .replaceAll(/[\p{Cc}\p{Bidi_Control}]/gu, '?')
 }
 
-/** Directories keep an address in the case in which someone typed it. */
-const ADDRESS_CLAIMS = ['email', 'upn']
+/** Compared case-insensitively, because user directories store an email address as someone typed it. */
+const EMAIL_CLAIMS = ['email', 'upn']
 
-/** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */
+/** The entries of `patterns` that the claims do not match. For a list, such as `groups`, one element must match. */
 export function findUnmatched(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
   return Object.entries(patterns).filter(([name, pattern]) => {
     const values = [findClaim(claims, name)].flat().filter((each) => each !== undefined && typeof each !== 'object')
-    const normalize = ADDRESS_CLAIMS.includes(name) ? toAsciiLowerCase : String
+    const normalize = EMAIL_CLAIMS.includes(name) ? toAsciiLowerCase : String
     return !values.some((each) => matchesGlob(normalize(pattern), normalize(`${each}`)))
   })
 }
@@ -121,7 +126,7 @@ function toAsciiLowerCase(text: string): string {
   return text.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
 }
 
-function child(parent: unknown, name: string): unknown {
+function getOwnProperty(parent: unknown, name: string): unknown {
   return typeof parent === 'object' && parent !== null && Object.hasOwn(parent, name)
     ? Reflect.get(parent, name)
     : undefined

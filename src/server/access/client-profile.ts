@@ -18,7 +18,7 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
   const git = Object.entries(config.git).flatMap(([host, settings]) => {
     const { include = [], url, aliases = [] }: GitHostUrls = settings
-    // A pattern serves as a sample of itself: `*` is a name that no exclusion mentions.
+    // A pattern is checked as if it were a path. That works because no exclusion mentions the name `*`.
     const isAllowed = (path: string): boolean => view.filter?.allowsRepository({ host, path }) !== false
     const whole = include.filter(isAllowed)
     const narrower = policyPatterns
@@ -46,9 +46,9 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
 }
 
 /**
- * Whether a caller may get the files of a version from their origin when the mirror fails to serve them. That must not bypass a
- * decision of the operator, or a check that only the mirror can make: clients check a provider against the mirror's checksums,
- * but cannot tell that a module has changed.
+ * Whether a caller may download a version from its origin when the mirror fails to serve it. That must not bypass an
+ * operator's decision, or a check that only the mirror can make: clients verify a provider against the mirror's
+ * checksums, but cannot detect that a module has changed.
  * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
  */
 export async function allowsDirectDownload(

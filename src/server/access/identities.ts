@@ -26,7 +26,7 @@ export interface Identity {
 /** An identity of a token's issuer. `failure` is set if its source did not verify the token. */
 type Candidate = Identity & Match & { rank: number; failure?: Failure | undefined }
 
-/** Decides about the JWTs of jobs, pods and people. */
+/** Verifies the JWTs of jobs, pods and people, and matches them to the configured identities. */
 export class Identities {
   readonly #identities: readonly Identity[]
   readonly #parts
@@ -37,35 +37,39 @@ export class Identities {
   }
 
   /**
-   * Finds the first identity that cannot be ruled out. Undefined unless it is a JWT. `audience` is added to its own.
-   * Some providers leave claims out of a renewed token, so no identity after the `required` one is accepted.
+   * Finds the first identity that cannot be ruled out. Returns undefined if the token is not a JWT. `audience` is added
+   * to the token's own audiences. Some providers omit claims from a renewed token, so no identity after the `required`
+   * one is accepted.
    */
   async decide(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
     const claims = attempt(() => decodeJwt(token))
     const isForUs = this.#identities.some(({ config }) => resembles(claims?.aud, config.audience))
     if (!claims || (claims.iss ? typeof claims.iss !== 'string' : !isForUs || !this.#parts.isStrict)) return undefined
     if (audience !== undefined) claims.aud = [audience, claims.aud ?? []].flat()
-    const { candidates, misspelled, signer } = await this.#examine(token, claims)
+    const { candidates, misspelled, signer } = await this.#findSigner(token, claims)
     // Kubernetes clusters share an issuer name, so a token may belong to another source.
     const isPossible = ({ failure }: Candidate) => !(signer && failure?.isCertain)
     const found = candidates.find((each) => each.result !== 'no' && isPossible(each))
-    const refuse = (reason: string) => refusal(reason, candidates, claims, signer !== undefined)
+    const reject = (reason: string) => jwtRejectedError(reason, candidates, claims, signer !== undefined)
     const addressed = [found, signer, ...candidates].find((each) => each && isAddressedTo(each.config, claims))
-    const error = addressed && this.#findError(addressed, claims, refuse)
+    const error = addressed && this.#findError(addressed, claims, reject)
     if (error) return { result: 'undecided', identity: found?.config, error }
     if (found && this.#identities.slice(0, found.rank).some(({ config }) => config.name === required))
-      return { result: 'undecided', error: refuse(`it no longer matches the identity ${required}, so sign in again`) }
+      return { result: 'undecided', error: reject(`it no longer matches the identity ${required}, so sign in again`) }
     if (found) return this.#accept(found.config, candidates.slice(0, candidates.indexOf(found)), claims)
     const missed = signer && misspelled.find(isPossible)
-    if (missed) return { result: 'undecided', identity: missed.config, error: refuse(`${MISSPELLED}[${missed.rank}]`) }
+    if (missed) return { result: 'undecided', identity: missed.config, error: reject(`${MISSPELLED}[${missed.rank}]`) }
     const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
     const isOurs = misspelled.length > 0 || (this.#parts.isStrict && (hasIssuer || isForUs))
     const reason = addressed ? NO_MATCH.claims : NO_MATCH[hasIssuer ? 'audience' : 'issuer']
-    return { result: isOurs ? 'undecided' : 'no', error: refuse(reason) }
+    return { result: isOurs ? 'undecided' : 'no', error: reject(reason) }
   }
 
-  /** Finds the source that signed the token. Those that can decide go first, so no other outage causes a delay. */
-  async #examine(token: string, claims: JWTPayload) {
+  /**
+   * Finds the key source that signed the token. Sources of matching identities are tried first, so that an outage of
+   * another source causes no delay.
+   */
+  async #findSigner(token: string, claims: JWTPayload) {
     const candidates: Candidate[] = this.#identities
       .flatMap((each, rank) => (resembles(claims.iss, each.config.issuer) ? { ...each, rank } : []))
       .map((each) => ({ ...each, ...matchClaims(each.config, claims, this.#parts.isStrict) }))
@@ -83,13 +87,14 @@ export class Identities {
     return { candidates, misspelled }
   }
 
-  #findError(candidate: Candidate, claims: JWTPayload, refuse: (reason: string) => MirrorError) {
+  #findError(candidate: Candidate, claims: JWTPayload, reject: (reason: string) => MirrorError) {
     const { config, failure, result, missing } = candidate
     const now = this.#parts.now()
-    if (failure) return failure.outage ?? refuse(failure.reason)
-    if (((claims.nbf ?? 0) - CLOCK_SKEW_SECONDS) * 1_000 > now) return refuse('it is not valid yet')
-    if (endOf(claims, config) <= now) return new MirrorError('TOKEN_EXPIRED', EXPIRED, { holder: findHolder(claims) })
-    return result === 'undecided' ? refuse(`${CLAIM_LEFT_OUT} "${missing}"`) : undefined
+    if (failure) return failure.outage ?? reject(failure.reason)
+    if (((claims.nbf ?? 0) - CLOCK_SKEW_SECONDS) * 1_000 > now) return reject('it is not valid yet')
+    if (getExpiryTime(claims, config) <= now)
+      return new MirrorError('TOKEN_EXPIRED', EXPIRED, { holder: findHolder(claims) })
+    return result === 'undecided' ? reject(`${CLAIM_LEFT_OUT} "${missing}"`) : undefined
   }
 
   #accept(identity: IdentityConfig, earlier: Candidate[], claims: JWTPayload): Decision {
@@ -98,22 +103,22 @@ export class Identities {
     const missingClaims = [...new Set(earlier.flatMap(({ missing }) => missing ?? []))]
     if (trustsUnverifiedEmail(identity, claims)) log?.warn({ caller: identity.name, ...holder }, UNVERIFIED_EMAIL)
     if (missingClaims.length > 0) log?.info({ caller: identity.name, ...holder, missingClaims }, MISSING_CLAIMS)
-    const validUntil = Math.min(endOf(claims, identity), now() + VERIFY_AGAIN_MS)
-    return { result: 'yes', identity, holder, mismatches: earlier.flatMap(explain), validUntil }
+    const validUntil = Math.min(getExpiryTime(claims, identity), now() + VERIFY_AGAIN_MS)
+    return { result: 'yes', identity, holder, mismatches: earlier.flatMap(explainMismatch), validUntil }
   }
 }
 
-function endOf({ exp = 0 }: JWTPayload, { leeway }: IdentityConfig): number {
+function getExpiryTime({ exp = 0 }: JWTPayload, { leeway }: IdentityConfig): number {
   return exp * 1_000 + leeway
 }
 
-function explain({ config, failure, mismatch }: Candidate): string | [] {
+function explainMismatch({ config, failure, mismatch }: Candidate): string | [] {
   return failure ? `${config.name}, for the audience ${config.audience}: ${failure.reason}` : (mismatch ?? [])
 }
 
-function refusal(reason: string, candidates: Candidate[], claims: JWTPayload, isVerified: boolean) {
+function jwtRejectedError(reason: string, candidates: Candidate[], claims: JWTPayload, isVerified: boolean) {
   const unknown = `no identity has the issuer ${redactUrl(`${claims.iss}`).slice(0, 200)}`
-  const cause = new Error(candidates.length === 0 ? unknown : candidates.flatMap(explain).join('; ') || reason)
+  const cause = new Error(candidates.length === 0 ? unknown : candidates.flatMap(explainMismatch).join('; ') || reason)
   const message = `the JWT was rejected: ${reason}; the operator can find the details in the mirror's log`
   return new MirrorError('TOKEN_REFUSED', message, { reason, ...(isVerified && { holder: findHolder(claims) }) }, cause)
 }

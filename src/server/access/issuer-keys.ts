@@ -10,15 +10,18 @@ const FRESH_MS = 10 * 60_000
 const UNKNOWN_KEY_MS = 60_000
 /** The pause between attempts while no key at all is known. */
 const RETRY_MS = 5_000
-/** How long a request waits for keys that it cannot do without, and for newer ones than it has. */
+/** How long a request waits for keys that it requires. `GRACE_MS` is how long it waits for a routine refresh. */
 const WAIT_MS = 6_000
 const GRACE_MS = 1_000
-/** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
+/** Only asymmetric algorithms. With any other, the public key would be enough to forge a token. */
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
 /** Times are compared later, because each identity has its own leeway. */
-const CHECKS = { algorithms: ALGORITHMS, requiredClaims: ['exp'], clockTolerance: Number.MAX_SAFE_INTEGER }
+const VERIFY_OPTIONS = { algorithms: ALGORITHMS, requiredClaims: ['exp'], clockTolerance: Number.MAX_SAFE_INTEGER }
 
-/** Why a source did not verify a token. It `isCertain` if its current keys do not fit, and an `outage` if it has none. */
+/**
+ * Why a key source did not verify a token. `isCertain` is set if its current keys do not match the signature, and
+ * `outage` if it has no keys.
+ */
 export type Failure = Readonly<{ reason: string; isCertain?: boolean; outage?: MirrorError }>
 
 export interface IssuerKeysParts {
@@ -28,13 +31,13 @@ export interface IssuerKeysParts {
   readonly known: JSONWebKeySet | undefined
   /** Gets the current keys, within a time limit of its own. */
   readonly load: () => Promise<JSONWebKeySet>
-  /** The keys that another replica loaded. They count only if none are known and the issuer fails. Never rejects. */
+  /** The keys that another replica loaded. Used only if no keys are known and the issuer fails. Never rejects. */
   readonly findShared?: () => Promise<JSONWebKeySet | undefined>
   readonly now: () => number
   readonly log: Log
 }
 
-/** The public keys of one source. The last ones stay in use for as long as the source cannot be reached. */
+/** The public keys of one source. The last known keys stay in use while the source is unreachable. */
 export class IssuerKeys {
   readonly #parts: IssuerKeysParts
   readonly #seen = new Set<string | undefined>()
@@ -42,9 +45,9 @@ export class IssuerKeys {
   #shared: Promise<JSONWebKeySet | undefined> | undefined
   #failure: unknown
   #loading: Promise<void> | undefined
-  #askedAt = 0
-  #askedForUnknownAt = 0
-  /** On the monotonic clock, because their order counts. */
+  #requestedAt = 0
+  #unknownKeyRequestedAt = 0
+  /** These two times use the monotonic clock, because their order matters. */
   #loadBeganAt = 0
   #sawNewKeyAt = 0
 
@@ -57,7 +60,7 @@ export class IssuerKeys {
   async check(token: string, signer?: IssuerKeys): Promise<Failure | undefined> {
     const { issuer, isFile, now, findShared } = this.#parts
     const hasKeys = this.#keys !== undefined
-    const isDue = !isYoung(now() - this.#askedAt, hasKeys ? FRESH_MS : RETRY_MS)
+    const isDue = !isYoung(now() - this.#requestedAt, hasKeys ? FRESH_MS : RETRY_MS)
     if (isDue) this.#load()
     if (isDue && !hasKeys) this.#shared = findShared?.()
     if (isDue || !hasKeys) await this.#waitForKeys(hasKeys ? GRACE_MS : WAIT_MS)
@@ -70,8 +73,8 @@ export class IssuerKeys {
     }
     const first = await checkSignature(token, this.#keys, isFile)
     if (!first?.isCertain) return first
-    if (!isYoung(now() - this.#askedForUnknownAt, UNKNOWN_KEY_MS)) {
-      this.#askedForUnknownAt = now()
+    if (!isYoung(now() - this.#unknownKeyRequestedAt, UNKNOWN_KEY_MS)) {
+      this.#unknownKeyRequestedAt = now()
       if (!isDue) this.#load()
     }
     // Keys that were loaded before the signer's newest key prove nothing. A forged token cannot cause this load.
@@ -93,7 +96,7 @@ export class IssuerKeys {
 
   #load(): void {
     const { issuer, load, now, log } = this.#parts
-    this.#askedAt = now()
+    this.#requestedAt = now()
     if (this.#loading === undefined) this.#loadBeganAt = performance.now()
     this.#loading ??= load()
       .then((keys) => {
@@ -116,7 +119,7 @@ export class IssuerKeys {
 
 async function checkSignature(token: string, keys: JWTVerifyGetKey, isFile = false): Promise<Failure | undefined> {
   try {
-    return void (await jwtVerify(token, keys, CHECKS))
+    return void (await jwtVerify(token, keys, VERIFY_OPTIONS))
   } catch (error) {
     if (error instanceof errors.JOSEAlgNotAllowed) return { reason: 'its algorithm is not asymmetric' }
     if (error instanceof errors.JWTClaimValidationFailed) return { reason: `it has no valid claim "${error.claim}"` }

@@ -16,7 +16,7 @@ import { Identities, type Identity } from './identities.ts'
 import { IssuerKeys } from './issuer-keys.ts'
 import { createLoginOffer } from './login-offer.ts'
 
-const FETCH_MS = 20_000
+const FETCH_TIMEOUT_MS = 20_000
 
 type Connection = Awaited<ReturnType<typeof readConnection>>
 
@@ -49,13 +49,16 @@ export class Issuers {
     this.#parts = parts
   }
 
-  /** Reads the files that the identities name, and makes no connection. @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED` */
+  /**
+   * Reads the files that the identities refer to, without connecting to any issuer.
+   * @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED`
+   */
   async open(all: readonly IdentityConfig[], isStrict = false): Promise<Identities> {
     const identities: Identity[] = []
     for (const config of all) {
       const sibling = identities.find((each) => sourceOf(each.config) === sourceOf(config))
       if (config.keys === undefined) await readConnection(config, all)
-      identities.push({ config, keys: sibling?.keys ?? (await this.#keysOf(config, all)) })
+      identities.push({ config, keys: sibling?.keys ?? (await this.#getKeyCache(config, all)) })
     }
     return new Identities(identities, { ...this.#parts, isStrict })
   }
@@ -64,9 +67,11 @@ export class Issuers {
   async loadKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet> {
     const { records, fleet, log } = this.#parts
     const { issuer, keysUrl } = config
-    if (config.keys !== undefined) return await readKeyFile(config.keys, `${settingOf(config, all)}.keys`)
-    const fetchKeys = (client: OriginClient) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_MS))
-    const attempts = [...connectionsOf(config, all)].map(([, each]) => this.#withClient(each, all, fetchKeys, keysUrl))
+    if (config.keys !== undefined) return await readKeyFile(config.keys, `${formatSettingPath(config, all)}.keys`)
+    const fetchKeys = (client: OriginClient) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_TIMEOUT_MS))
+    const attempts = [...getDistinctConnections(config, all)].map(([, each]) =>
+      this.#withClient(each, all, fetchKeys, keysUrl),
+    )
     const keys = await Promise.any(attempts).catch(({ errors }: AggregateError) => Promise.reject(errors.at(-1)))
     fleet?.share(recordKey(config), keys)
     await records.put(recordKey(config), keys).catch((error: unknown) => {
@@ -82,13 +87,13 @@ export class Issuers {
     if (login === undefined || identity === undefined) return undefined
     const fetchEndpoints = () =>
       this.#withClient(identity, identities, (client) =>
-        fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_MS)),
+        fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_TIMEOUT_MS)),
       )
     return createLoginOffer(login, identity, { fetchEndpoints, now, log })
   }
 
   /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. */
-  async openBrowserLogin({ login, identities }: AuthConfig, opened: Identities): Promise<BrowserLogin | undefined> {
+  async openBrowserLogin({ login, identities }: AuthConfig, verifier: Identities): Promise<BrowserLogin | undefined> {
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login?.browser === undefined || identity === undefined) return undefined
     if (this.#parts.upstreams === undefined) {
@@ -105,7 +110,7 @@ export class Issuers {
       client,
       identity,
       candidates: identities.filter(({ issuer }) => issuer === identity.issuer),
-      identities: opened,
+      identities: verifier,
       withClient: (work) => this.#withClient(identity, identities, work),
     })
   }
@@ -114,9 +119,10 @@ export class Issuers {
   async findStoredKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet | undefined> {
     const { records } = this.#parts
     const { issuer, address } = config
-    // Older records are named after the issuer alone, so they count only if it is clear whose keys they have.
-    const isClear = all.every((each) => each.issuer !== issuer || (each.address === address && !each.keysUrl))
-    const stored = (await records.get(recordKey(config))) ?? (isClear && (await records.get(recordKey({ issuer }))))
+    // Older records are named after the issuer alone, so they are used only if that name is unambiguous.
+    const isUnambiguous = all.every((each) => each.issuer !== issuer || (each.address === address && !each.keysUrl))
+    const stored =
+      (await records.get(recordKey(config))) ?? (isUnambiguous && (await records.get(recordKey({ issuer }))))
     return KeySet.safeParse(stored).data
   }
 
@@ -127,16 +133,16 @@ export class Issuers {
     url = identity.issuer,
   ): Promise<T> {
     const { upstreams } = this.#parts
-    if (upstreams === undefined) throw sealed(settingOf(identity, all))
+    if (upstreams === undefined) throw sealedMirrorError(formatSettingPath(identity, all))
     return await upstreams.withClient(new URL(url).host as Hostname, await readConnection(identity, all), work)
   }
 
-  async #keysOf(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
+  async #getKeyCache(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
     const { upstreams, fleet, now, log } = this.#parts
     const parts = { issuer: config.issuer, load: () => this.loadKeys(config, all), now, log }
     if (config.keys !== undefined) return new IssuerKeys({ ...parts, isFile: true, known: await parts.load() })
-    if (upstreams === undefined) log.warn(sealed(settingOf(config, all)).message)
-    const id = [sourceOf(config), ...connectionsOf(config, all).keys()].join()
+    if (upstreams === undefined) log.warn(sealedMirrorError(formatSettingPath(config, all)).message)
+    const id = [sourceOf(config), ...getDistinctConnections(config, all).keys()].join()
     const known = await this.findStoredKeys(config, all)
     // A sealed mirror never gets newer keys, so the stored ones count as current, like those of a file.
     if (known && !upstreams) return new IssuerKeys({ ...parts, known, load: async () => known })
@@ -149,19 +155,19 @@ export class Issuers {
 }
 
 /** One identity for each way to connect to the source of `config`. */
-function connectionsOf(config: IdentityConfig, all: readonly IdentityConfig[]): Map<string, IdentityConfig> {
+function getDistinctConnections(config: IdentityConfig, all: readonly IdentityConfig[]): Map<string, IdentityConfig> {
   const siblings = all.filter((each) => sourceOf(each) === sourceOf(config))
   return new Map(siblings.map((each) => [`${each.caFile} ${each.tokenFile} ${each.allowPrivateAddresses}`, each]))
 }
 
-function settingOf(config: IdentityConfig, all: readonly IdentityConfig[]): string {
+function formatSettingPath(config: IdentityConfig, all: readonly IdentityConfig[]): string {
   return `auth.identities[${all.indexOf(config)}]`
 }
 
 /** Read for each fetch: Kubernetes replaces the token of a pod every hour. */
 async function readConnection(config: IdentityConfig, all: readonly IdentityConfig[]) {
   const { caFile, tokenFile, address, allowPrivateAddresses } = config
-  const key = settingOf(config, all)
+  const key = formatSettingPath(config, all)
   return {
     allowHttp: false,
     allowPrivateAddresses,
@@ -191,7 +197,7 @@ function recordKey({ issuer, keysUrl, address }: Pick<IdentityConfig, 'issuer' |
   return ['issuers', hash('sha256', [issuer, keysUrl, address].filter(Boolean).join(' '))]
 }
 
-function sealed(key: string): MirrorError {
+function sealedMirrorError(key: string): MirrorError {
   const message = `${key}: a sealed mirror contacts no issuer, and knows only keys that it fetched earlier; set "keys" to a file`
   return new MirrorError('CONFIGURATION', message, { key })
 }

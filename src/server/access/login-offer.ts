@@ -17,13 +17,13 @@ export interface LoginOfferParts {
   readonly log: Log
 }
 
-/** How people sign in as an identity. The last known endpoints stay in use while its issuer cannot be reached. */
+/** Advertises how to sign in as an identity. The last known endpoints stay in use while its issuer is unreachable. */
 export function createLoginOffer(
   login: Omit<LoginSettings, 'issuer' | 'audience'>,
   { issuer, audience }: IdentityConfig,
   { fetchEndpoints, now, log }: LoginOfferParts,
 ): LoginOffer {
-  // Anyone can read these settings, so each is named.
+  // Anyone can read these settings, so they are picked explicitly.
   const { clientId, publicClientSecret, scopes, parameters, ports } = login
   const settings = { issuer, audience, clientId, publicClientSecret, scopes, parameters, ports }
   let endpoints: LoginEndpoints | undefined

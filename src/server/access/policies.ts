@@ -5,14 +5,14 @@ const ALL = { exclude: [] }
 const EVERYTHING = { providers: ALL, modules: ALL, git: ALL, programs: ALL }
 
 /**
- * The policies that apply to the callers of a named policy, or to those without one. The global policy allows kinds that
- * it does not mention; a named one hides them.
+ * The policies that apply to callers with the named policy, or to callers without one. The global policy allows the
+ * kinds that it does not mention. A named policy denies them.
  */
 export function policiesOf(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {
-  const { policy: common } = config
+  const { policy: globalPolicy } = config
   const own = name === undefined ? undefined : config.policies[name]
   return [
-    ...(common ? [{ name: 'policy', ...EVERYTHING, ...common }] : []),
+    ...(globalPolicy ? [{ name: 'policy', ...EVERYTHING, ...globalPolicy }] : []),
     ...(own ? [{ name: `policies.${name}`, ...own }] : []),
   ]
 }

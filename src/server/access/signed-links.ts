@@ -4,7 +4,10 @@ import { AtomicFolder } from '../../base/files/atomic-folder.ts'
 import { whileYoung } from '../mirror/freshness.ts'
 import type { SignedLink, SignedOwner } from './gate.ts'
 
-/** A caller gets the same link for this part of the validity, so that its documents can be cached: 5 minutes of an hour. */
+/**
+ * A caller gets the same link for this fraction of the validity period (5 minutes of an hour), so that its metadata
+ * responses can be cached.
+ */
 const ROUNDING = 1 / 12
 /** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
 const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
@@ -20,7 +23,10 @@ export interface SignedLinksOptions {
   readonly now: () => number
 }
 
-/** Links that say who they are for, until when and for what. Clients send no credentials when they fetch archives. */
+/**
+ * Signs and verifies download links, which encode their owner, expiry and scope. They are needed because clients send
+ * no credentials when they fetch archives.
+ */
 export class SignedLinks {
   readonly #options: SignedLinksOptions
 
@@ -33,12 +39,15 @@ export class SignedLinks {
     const { keys, validForMs, now } = this.#options
     const stepMs = Math.ceil(validForMs * ROUNDING)
     const from = Math.floor(now() / stepMs) * stepMs
-    const claim = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${digestOf(scope)}`
-    return { segment: `${claim}.${signatureOf(keys[0], claim, owner)}`, isCurrent: whileYoung(from, stepMs, now) }
+    const payload = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${hashScope(scope)}`
+    return {
+      segment: `${payload}.${computeSignature(keys[0], payload, owner)}`,
+      isCurrent: whileYoung(from, stepMs, now),
+    }
   }
 
   /**
-   * The owner of a link, and the check that it is used for its scope. No error tells which owners exist.
+   * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
   verify<Owner extends SignedOwner>(
@@ -46,10 +55,10 @@ export class SignedLinks {
     owners: ReadonlyMap<string, Owner>,
   ): { owner: Owner; assertScope: (scope: string | undefined) => void } {
     const { keys, now } = this.#options
-    const [, claim = '', name = '', expiry, digest, signature = ''] = SEGMENT.exec(segment) ?? []
+    const [, payload = '', name = '', expiry, digest, signature = ''] = SEGMENT.exec(segment) ?? []
     const owner = owners.get(name)
     const isSignedBy = (key: string): boolean =>
-      signature !== '' && timingSafeEqual(Buffer.from(signature), Buffer.from(signatureOf(key, claim, owner)))
+      signature !== '' && timingSafeEqual(Buffer.from(signature), Buffer.from(computeSignature(key, payload, owner)))
     if (!keys.some(isSignedBy) || owner === undefined) {
       const message = `this link was altered, or its key or its owner is no longer configured; ${REMEDY}`
       throw new MirrorError('LINK_INVALID', message, {})
@@ -59,7 +68,7 @@ export class SignedLinks {
       throw new MirrorError('LINK_EXPIRED', `this link expired at ${new Date(expiresAt).toISOString()}; ${REMEDY}`, {})
     }
     const assertScope = (scope: string | undefined): void => {
-      if (scope !== undefined && digestOf(scope) === digest) return
+      if (scope !== undefined && hashScope(scope) === digest) return
       throw new MirrorError('LINK_INVALID', `this link was issued for another resource; ${REMEDY}`, {})
     }
     return { owner, assertScope }
@@ -81,10 +90,10 @@ export async function openLinkKey(stateDir: string): Promise<string> {
   return key
 }
 
-function digestOf(scope: string): string {
+function hashScope(scope: string): string {
   return hash('sha256', scope, 'base64url').slice(0, 22)
 }
 
-function signatureOf(key: string, claim: string, owner: SignedOwner | undefined): string {
-  return createHmac('sha256', key).update(`link\n${claim}\n${owner?.fingerprint}`).digest('base64url')
+function computeSignature(key: string, payload: string, owner: SignedOwner | undefined): string {
+  return createHmac('sha256', key).update(`link\n${payload}\n${owner?.fingerprint}`).digest('base64url')
 }

@@ -12,7 +12,7 @@ import { type Accepted, acceptedBy } from './responses/rendered-document.ts'
 import { WriteBatch } from './responses/write-batch.ts'
 
 /** A request whose exact bytes were seen before. */
-interface Known extends Accepted {
+interface KnownRequest extends Accepted {
   readonly key: string
   /** The view in `key`. */
   readonly viewId: string
@@ -27,28 +27,28 @@ const EXCLUDED_HEADERS = [
   ...['authorization', 'cookie', 'content-length', 'expect', 'transfer-encoding', 'upgrade'],
   HOPS_HEADER.toLowerCase(),
 ]
-/** Connections stay open this much longer than clients are told, for requests that are on their way; Node does the same. */
+/** As in Node, connections stay open this much longer than advertised, for requests that are in flight. */
 const GRACE_MS = 1_000
 
 /**
- * Serves repeated requests on the bare connection, before Node's HTTP server, which takes more CPU time than all of
- * nginx. It parses nothing: it compares whole requests, byte by byte, with those that Node has parsed before. If anything
- * else arrives, it hands the connection over to Node for good: a partial request, two at once, a document that is no
- * longer cached here, or a client that does not read its responses.
+ * Serves repeated requests on the raw socket, bypassing Node's HTTP server, which takes more CPU time than all of
+ * nginx. It parses nothing: it compares whole requests, byte by byte, with requests that Node has parsed before.
+ * In any other case it hands the connection over to Node permanently: a partial request, pipelined requests, a response
+ * that is no longer cached, or a client that does not read its responses.
  */
 export class ConnectionFront {
-  readonly #documents: HotDocuments
+  readonly #responseCache: HotDocuments
   readonly #gate: () => Gate
   readonly #proxies: () => TrustedProxies
   readonly #idleMs: number
   readonly #writes = new WriteBatch()
-  readonly #known = new LRUCache<string, Known>({ maxSize: MAX_BYTES })
+  readonly #known = new LRUCache<string, KnownRequest>({ maxSize: MAX_BYTES })
   /** The bytes with which each connection was handed over, until Node has parsed them. */
   readonly #handedOver = new WeakMap<Socket, string>()
 
   /** `idleMs`: how long clients may expect an idle connection to stay open. */
   constructor(parts: { documents: HotDocuments; gate: () => Gate; proxies: () => TrustedProxies; idleMs: number }) {
-    this.#documents = parts.documents
+    this.#responseCache = parts.documents
     this.#gate = parts.gate
     this.#proxies = parts.proxies
     this.#idleMs = parts.idleMs
@@ -64,11 +64,11 @@ export class ConnectionFront {
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
       const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
-      // TLS reports the end of a write only in the next turn, so the last response may still count as unsent.
+      // TLS reports the end of a write only in the next tick, so the last response may still count as unsent.
       const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
-      const form = isAllowed && isReading ? this.#documents.find(known.key, known) : undefined
-      if (known === undefined || form === undefined) {
-        leave()
+      const variant = isAllowed && isReading ? this.#responseCache.find(known.key, known) : undefined
+      if (known === undefined || variant === undefined) {
+        detach()
         if (isWholeRequest(text)) this.#handedOver.set(socket, text)
         socket.pause()
         socket.unshift(bytes)
@@ -78,25 +78,25 @@ export class ConnectionFront {
       }
       idle.refresh()
       const id = nextRequestId()
-      const response = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
+      const response = `${variant.head}${id}\r\nDate: ${httpDate()}\r\n${end}${variant.body}`
       lastResponseBytes = response.length
       this.#writes.add(socket, response)
-      form.tally(id, this.#proxies().clientOf(peer, known.headers))
+      variant.tally(id, this.#proxies().clientOf(peer, known.headers))
     }
     const onEnd = (): void => {
       this.#writes.flush()
       socket.end()
     }
-    const onTrouble = (): void => void socket.destroy()
+    const destroySocket = (): void => void socket.destroy()
     // The socket's own timeout would be refreshed three times for each request.
-    const idle = setTimeout(onTrouble, this.#idleMs + GRACE_MS).unref()
+    const idle = setTimeout(destroySocket, this.#idleMs + GRACE_MS).unref()
     const onClose = (): void => clearTimeout(idle)
-    const leave = (): void => {
+    const detach = (): void => {
       this.#writes.flush()
-      socket.off('data', onData).off('end', onEnd).off('error', onTrouble).off('close', onClose)
+      socket.off('data', onData).off('end', onEnd).off('error', destroySocket).off('close', onClose)
       clearTimeout(idle)
     }
-    socket.on('data', onData).on('end', onEnd).on('error', onTrouble).on('close', onClose)
+    socket.on('data', onData).on('end', onEnd).on('error', destroySocket).on('close', onClose)
   }
 
   /** Remembers the bytes of a request that Node has parsed, if it is a plain GET without credentials. */

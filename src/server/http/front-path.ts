@@ -6,10 +6,10 @@ import { nextRequestId } from './requests/request-id.ts'
 import { type HotDocuments, keyOf } from './responses/hot-documents.ts'
 import { acceptedBy } from './responses/rendered-document.ts'
 
-/** As Node spells the names of headers. */
+/** Node lowercases header names. */
 const HOPS = HOPS_HEADER.toLowerCase()
 
-/** Serves a request if it can do so at once. False: nothing was done, and the app must respond. */
+/** Serves a request if it can do so immediately. Otherwise it does nothing and returns false, and the app responds. */
 export type FrontPath = (
   incoming: IncomingMessage,
   outgoing: ServerResponse,
@@ -18,20 +18,20 @@ export type FrontPath = (
 ) => boolean
 
 /**
- * Serves requests for documents that were just rendered, before they reach the app: look up, write and account, all
- * synchronous. The response is always the one that the app would give; see `CacheResult.isCurrent`.
+ * Serves recently rendered metadata responses synchronously, before the request reaches the app. The response is always
+ * the one that the app would send. See `CacheResult.isCurrent`.
  */
-export function createFrontPath(documents: HotDocuments): FrontPath {
+export function createFrontPath(responseCache: HotDocuments): FrontPath {
   return (incoming, outgoing, view, client) => {
     const { method, headers } = incoming
     // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
     if (method !== 'GET' || headers[HOPS] !== undefined || acceptsOnlyH1(headers['user-agent'])) return false
-    const form = documents.find(keyOf(view, incoming), acceptedBy(incoming))
-    if (form === undefined) return false
+    const variant = responseCache.find(keyOf(view, incoming), acceptedBy(incoming))
+    if (variant === undefined) return false
     const id = nextRequestId()
-    outgoing.writeHead(form.status, [...form.headers, id])
-    outgoing.end(form.body, 'latin1')
-    form.tally(id, client)
+    outgoing.writeHead(variant.status, [...variant.headers, id])
+    outgoing.end(variant.body, 'latin1')
+    variant.tally(id, client)
     return true
   }
 }

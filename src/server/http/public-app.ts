@@ -43,7 +43,9 @@ export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, P
   readonly uncompressed?: UncompressedArchives | undefined
   readonly modules: Modules
   readonly sources: Sources
-  /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
+  /**
+   * All configured origins. Use it only for results that are the same for every caller. Routes call `getCallerView`.
+   */
   readonly everything: View
   readonly profileOf: (view: View) => ClientProfile
   readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
@@ -53,7 +55,7 @@ export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, P
   readonly documents: HotDocuments
   readonly lifecycle: () => Lifecycle
   readonly metrics: Metrics
-  /** The origin that is meant where a path names none. */
+  /** The origin to use if the path does not name one. */
   readonly originOf: (incoming: IncomingMessage) => Hostname
   /** Undefined unless git repositories are served. */
   readonly repositories?: Repositories | undefined
@@ -87,9 +89,9 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   app.notFound((context) => {
     exchangeOf(context.env.incoming).route = 'not found'
     const base = baseUrlOf(context, parts.publicUrl)
-    // Whatever this request came by: clients accept a network mirror only by https.
+    // Clients accept a network mirror only over HTTPS, whichever scheme this request used.
     base.protocol = 'https:'
-    if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_BASE)) throw uncompressedIsOff(base)
+    if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_BASE)) throw uncompressedDisabledError(base)
     throw routeNotFound(context.req.path, base)
   })
   app.onError((error, context) => {
@@ -118,14 +120,14 @@ const PROVIDER_PAGE = /^\/providers((?:\/[^/]+){3})?\/?$/
 const BASE_URL = /^\/(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)(?:\/[^/]+)?)\/?$/
 
 /** How each protocol's requests end, and the service that a `host` block must name for it. */
-const REGISTRY_QUESTIONS = [
+const REGISTRY_PROTOCOLS = [
   { service: 'modules.v1', base: MODULE_REGISTRY_BASE, pattern: /^\/v1\/modules\/|\/download$/ },
   { service: 'providers.v1', base: PROVIDER_REGISTRY_BASE, pattern: /\/(?:versions|download\/[^/]+\/[^/]+)$/ },
 ]
 
 /** Names the right base URL for the protocol that the client seems to speak. */
 function routeNotFound(path: string, root: URL): MirrorError {
-  const registry = REGISTRY_QUESTIONS.find(({ pattern }) => pattern.test(path))
+  const registry = REGISTRY_PROTOCOLS.find(({ pattern }) => pattern.test(path))
   const base = registry === undefined ? NETWORK_MIRROR_BASE : `${registry.base}REGISTRY/`
   const baseUrl = new URL(base.slice(1), root).href
   const setting =
@@ -136,7 +138,7 @@ function routeNotFound(path: string, root: URL): MirrorError {
   return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
 }
 
-function uncompressedIsOff(root: URL): MirrorError {
+function uncompressedDisabledError(root: URL): MirrorError {
   const baseUrl = new URL(NETWORK_MIRROR_BASE.slice(1), root).href
   const message = `this mirror does not serve uncompressed providers; set "archives.uncompressed: true" and restart it, or use ${baseUrl}`
   return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })

@@ -11,11 +11,14 @@ import { beginExchange, type Exchange, type HttpEnv } from './requests/exchange.
 import { isForwardedFrom, type TrustedProxies } from './requests/trusted-proxies.ts'
 import { INSTALLER_PATH } from './routes/installer-routes.ts'
 
-/** What clients and load balancers need before they have credentials. Installers also fetch the makers' keys without any. */
+/**
+ * Paths that clients and load balancers need before they have credentials. Installers also fetch the vendors' keys
+ * without credentials.
+ */
 const OPEN_PATH =
   /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json|releases\/[^/?#]+\/(?:\.well-known\/pgp-key\.txt|opentofu\.asc))(?:\?|$)/
 
-/** A browser visits these to get or discard its credentials. Unlike open paths, they count toward the limit on requests. */
+/** Browsers visit these paths to sign in or out. Unlike open paths, they count toward the request limit. */
 const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
 
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
@@ -24,18 +27,21 @@ export interface PublicListenerParts extends Pick<RequestListenerParts, 'account
   readonly proxies: () => TrustedProxies
   /** Why a request is rejected, no matter who sends it. */
   readonly findRefusal: (incoming: IncomingMessage) => MirrorError | undefined
-  /** Requests that the app works on at a time; more get 503. Open paths and metrics do not count. Default: no limit. */
+  /**
+   * The limit on concurrent requests, beyond which clients get 503. Open paths and metrics do not count. Default: no
+   * limit.
+   */
   readonly maxRequests?: number
   readonly publicUrl?: string | undefined
-  /** Responds to browsers that were denied access; see `createDenialApp`. */
+  /** Responds to browsers that were denied access. See `createAccessDeniedApp`. */
   readonly denialApp?: Pick<Hono<HttpEnv>, 'fetch'>
   readonly serveHot?: FrontPath
   readonly front?: ConnectionFront
 }
 
 /**
- * The request listener for clients. It identifies the caller before anything is served, here where no route can forget it.
- * Then it serves a repeated request itself, or passes the request to the app.
+ * The request listener for clients. It identifies the caller first, so that no route can forget to. Then it serves a
+ * repeated request from the fast path, or passes the request to the app.
  */
 export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: PublicListenerParts): RequestListener {
   const { account, proxies, findRefusal, serveHot, front, maxRequests = Number.POSITIVE_INFINITY } = parts
@@ -53,43 +59,49 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
   }
   const publicUrl = URL.parse(parts.publicUrl ?? '')
 
-  const answer = (
+  const respond = (
     incoming: IncomingMessage,
     outgoing: ServerResponse,
-    who: Caller | Error | undefined,
+    callerOrError: Caller | Error | undefined,
     auth?: Exchange['auth'],
   ) => {
     const client = proxies().clientOf(incoming.socket.remoteAddress, incoming.headers)
-    const caller = who instanceof Error ? undefined : who
-    // A link opens no document.
+    const caller = callerOrError instanceof Error ? undefined : callerOrError
+    // A signed link grants no access to metadata.
     const view = caller?.assertScope === undefined ? caller?.view : undefined
     if (view !== undefined && serveHot?.(incoming, outgoing, view, client)) return
     const exchange = Object.assign(beginExchange(incoming, outgoing, client), { caller, auth })
     Object.assign(exchange.fields, caller?.fields)
-    if (who instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
-      Object.assign(exchange, { error: who, route: 'refused' })
+    if (callerOrError instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
+      Object.assign(exchange, { error: callerOrError, route: 'refused' })
       return dispatchDenial(incoming, outgoing, findRefusal(incoming))
     }
-    dispatch(incoming, outgoing, findRefusal(incoming) ?? (who instanceof Error ? who : admit(incoming, outgoing)))
+    dispatch(
+      incoming,
+      outgoing,
+      findRefusal(incoming) ?? (callerOrError instanceof Error ? callerOrError : admit(incoming, outgoing)),
+    )
   }
 
   return (incoming, outgoing) => {
     const gate = parts.gate()
-    // Links and the keys of rendered documents depend on `Host`, so a `Host` that a trusted proxy replaced is restored first.
+    // Links and response cache keys depend on `Host`, so first restore a `Host` that a trusted proxy replaced.
     const isForwarded = publicUrl !== null && isForwardedFrom(publicUrl, incoming.headers)
     const isTrusted = isForwarded && proxies().has(incoming.socket.remoteAddress)
     if (isTrusted) incoming.headers.host = publicUrl.host
-    // Otherwise the response for a stranger would be repeated for a trusted proxy that sends the same bytes.
+    // Otherwise the response for an untrusted peer would be replayed to a trusted proxy that sends the same bytes.
     if (isTrusted || !isForwarded) front?.learn(incoming)
-    if (gate.identify === undefined) return answer(incoming, outgoing, gate.anonymous)
+    if (gate.identify === undefined) return respond(incoming, outgoing, gate.anonymous)
     const credentials = takeCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }
     const { url = '' } = incoming
     if (OPEN_PATH.test(url) || INSTALLER_PATH.test(url) || SIGN_IN_PATH.test(url))
-      return answer(incoming, outgoing, undefined, auth)
-    const who = attempt(() => gate.identify?.(credentials))
-    if (!(who instanceof Promise)) return answer(incoming, outgoing, who, auth)
-    void who.catch(toError).then((late) => outgoing.destroyed || answer(incoming, outgoing, late, auth))
+      return respond(incoming, outgoing, undefined, auth)
+    const callerOrError = attempt(() => gate.identify?.(credentials))
+    if (!(callerOrError instanceof Promise)) return respond(incoming, outgoing, callerOrError, auth)
+    void callerOrError
+      .catch(toError)
+      .then((resolved) => outgoing.destroyed || respond(incoming, outgoing, resolved, auth))
   }
 }
 

@@ -11,13 +11,19 @@ import { errorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
-  /** Why a request is rejected before its path is parsed. Must not fail. Default: other methods than GET and HEAD, and hostile targets. */
+  /**
+   * Returns the error with which to reject a request before its path is parsed. Must not throw. The default rejects
+   * malicious URLs, and methods other than GET and HEAD.
+   */
   readonly findRefusal?: (incoming: IncomingMessage) => Error | undefined | Promise<Error | undefined>
-  /** The proxies that may name the client. A reload changes them. Default: none. */
+  /** The proxies that are trusted to report the client's address. A reload changes them. Default: none. */
   readonly proxies?: (() => TrustedProxies) | undefined
 }
 
-/** A Node request listener around an app. It rejects hostile requests before their path is parsed, and accounts for all. */
+/**
+ * Wraps an app in a Node request listener. It rejects malicious requests before their path is parsed, and logs and
+ * counts every request.
+ */
 export function createRequestListener<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   { account, proxies, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
@@ -25,17 +31,20 @@ export function createRequestListener<Env extends HttpEnv>(
   const dispatch = createDispatch(app, account)
   return (incoming, outgoing) => {
     beginExchange(incoming, outgoing, proxies?.().clientOf(incoming.socket.remoteAddress, incoming.headers))
-    const refusal = findRefusal(incoming)
-    if (!(refusal instanceof Promise)) return dispatch(incoming, outgoing, refusal)
-    void refusal.then((late) => outgoing.destroyed || dispatch(incoming, outgoing, late))
+    const rejection = findRefusal(incoming)
+    if (!(rejection instanceof Promise)) return dispatch(incoming, outgoing, rejection)
+    void rejection.then((resolved) => outgoing.destroyed || dispatch(incoming, outgoing, resolved))
   }
 }
 
-/** Responds to requests whose exchange has begun, with their rejection or else by the app, and accounts for them when they end. */
+/**
+ * Creates a function that sends a request's rejection or passes the request to the app, and records the request when it
+ * ends. Call `beginHttpExchange` first.
+ */
 export function createDispatch<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  account: RequestListenerParts['account'],
-): (incoming: IncomingMessage, outgoing: ServerResponse, refusal: Error | undefined) => void {
+  recorder: RequestListenerParts['account'],
+): (incoming: IncomingMessage, outgoing: ServerResponse, rejection: Error | undefined) => void {
   const dispatch = getRequestListener(app.fetch, {
     overrideGlobalObjects: false,
     // HTTP/1.0 clients, such as the health checks of load balancers, send no Host.
@@ -43,16 +52,16 @@ export function createDispatch<Env extends HttpEnv>(
     // Called only for requests without a valid URL, which are rejected below.
     errorHandler: () => undefined,
   })
-  return (incoming, outgoing, refusal) => {
+  return (incoming, outgoing, rejection) => {
     const exchange = exchangeOf(incoming)
-    outgoing.once('close', () => end(exchange, { incoming, outgoing, account }))
-    if (refusal !== undefined) {
-      refuse(exchange, outgoing, refusal)
+    outgoing.once('close', () => recordRequestEnd(exchange, { incoming, outgoing, account: recorder }))
+    if (rejection !== undefined) {
+      sendRejection(exchange, outgoing, rejection)
       return
     }
     dispatch(incoming, outgoing).then(
       () => {
-        if (!outgoing.headersSent) refuse(exchange, outgoing, hostile('the Host header is not a host'))
+        if (!outgoing.headersSent) sendRejection(exchange, outgoing, hostileInputError('the Host header is not a host'))
       },
       (error: unknown) => {
         exchange.error = error instanceof Error ? error : new Error(String(error))
@@ -62,7 +71,7 @@ export function createDispatch<Env extends HttpEnv>(
   }
 }
 
-/** Rejects hostile targets, and every method but GET and HEAD, except for requests that `isGitPost` knows. */
+/** Rejects malicious URLs, and methods other than GET and HEAD unless `isGitPost` accepts the request. */
 export function findPublicRefusal(
   incoming: IncomingMessage,
   isGitPost: (incoming: IncomingMessage) => boolean = () => false,
@@ -74,18 +83,18 @@ export function findPublicRefusal(
   return findHostileTarget(url)
 }
 
-/** The rejection of a hostile request target; undefined for all others. */
+/** The error for a malicious request target, or undefined if the target is safe. */
 export function findHostileTarget(target: string): MirrorError | undefined {
   const reason = findHostility(target)
-  return reason === undefined ? undefined : hostile(reason)
+  return reason === undefined ? undefined : hostileInputError(reason)
 }
 
 /** The message does not repeat the input, which may contain a password. */
-function hostile(reason: string): MirrorError {
+function hostileInputError(reason: string): MirrorError {
   return new MirrorError('HOSTILE_INPUT', `rejected: ${reason}`, { input: '', reason })
 }
 
-function refuse(exchange: Exchange, outgoing: ServerResponse, error: Error): void {
+function sendRejection(exchange: Exchange, outgoing: ServerResponse, error: Error): void {
   exchange.error = error
   exchange.route = 'refused'
   const printsText = isGit(outgoing.req.headers['user-agent'])
@@ -94,8 +103,8 @@ function refuse(exchange: Exchange, outgoing: ServerResponse, error: Error): voi
   outgoing.end(outgoing.req.method === 'HEAD' ? undefined : body)
 }
 
-/** Archives are counted as they are sent; for all other bodies the length is taken. */
-function end(
+/** Archive bytes are counted as they are sent. For other bodies, `Content-Length` is used. */
+function recordRequestEnd(
   exchange: Exchange,
   {
     incoming,

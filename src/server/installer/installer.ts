@@ -22,7 +22,7 @@ const GZIP = { level: 2, chunkSize: 256 * 1024 }
 const CONTENTS = { 'terramirror.tgz': listProgramFiles, 'node.tgz': listNodeFiles, 'glibc.tgz': listGlibcFiles }
 export type ArchiveName = keyof typeof CONTENTS
 
-/** The installer owns it. */
+/** Owned by the `CliInstallerPackager`, which disposes of it. */
 export interface InstallerArchive extends BlobReader {
   readonly size: number
 }
@@ -85,7 +85,7 @@ export class Installer implements AsyncDisposable {
 
   async #programDigest(mirror: InstalledMirror): Promise<string> {
     const key = `${mirror.url} ${mirror.ca}`
-    const digest = this.#digests.get(key) ?? (await digestOf(await this.findArchive('terramirror.tgz', mirror)))
+    const digest = this.#digests.get(key) ?? (await hashArchive(await this.findArchive('terramirror.tgz', mirror)))
     this.#digests.set(key, digest)
     return digest
   }
@@ -105,7 +105,7 @@ export class Installer implements AsyncDisposable {
   async #write(name: ArchiveName): Promise<PackedArchive | undefined> {
     const files = await CONTENTS[name]()
     if (files.length === 0) return undefined
-    // It is never committed, so it takes no part in the cache, and its space is freed however the process ends.
+    // The blob is never committed, so it is not in the cache, and its space is freed however the process ends.
     await using blob = await this.#parts.blobs.create()
     const store = async (chunks: AsyncIterable<Buffer>): Promise<void> => {
       for await (const chunk of chunks) await blob.append(chunk)
@@ -126,7 +126,7 @@ function prepend(head: Buffer, archive: InstallerArchive): InstallerArchive {
   }
 }
 
-async function digestOf(archive: InstallerArchive | undefined): Promise<string> {
+async function hashArchive(archive: InstallerArchive | undefined): Promise<string> {
   const digest = createHash('sha256')
   if (archive !== undefined) for await (const bytes of blobBytes(archive)) digest.update(bytes)
   return digest.digest('hex')

@@ -8,7 +8,10 @@ import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
 import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
 import { describeFile, describeText } from './tar-files.ts'
 
-/** What Node.js links to, and what glibc before 2.34 loads to resolve names. Never a library that was merely preloaded. */
+/**
+ * The libraries that Node.js links to, and those that glibc before 2.34 loads to resolve names. Never a library that
+ * was merely preloaded.
+ */
 const LIBRARIES = [
   ...['libc.so.6', 'libm.so.6', 'libdl.so.2', 'libpthread.so.0', 'librt.so.1'],
   ...['libstdc++.so.6', 'libgcc_s.so.1', 'libatomic.so.1'],
@@ -21,8 +24,11 @@ libstdc++, libgcc_s, libatomic   GCC: GPL-3.0-or-later with the GCC Runtime Libr
 all others                       GNU C Library: LGPL-2.1-or-later
 `
 
-/** Takes the place of `node/bin/node`. `LD_LIBRARY_PATH` would reach Terraform too, so the loader gets the path as an argument. */
-const START = `#!/bin/sh
+/**
+ * Replaces `node/bin/node`. The loader gets the library path as an argument, because Terraform would inherit
+ * `LD_LIBRARY_PATH`.
+ */
+const START_SCRIPT = `#!/bin/sh
 ${RUN_UNCHANGED}
 set -- "\${0%/*}/../glibc/ld.so" --library-path '$ORIGIN' "\${0%/*}/../glibc/node" "$@"
 # env would take a path with "=" for a variable.
@@ -52,7 +58,7 @@ export async function listGlibcFiles(): Promise<TarFile[]> {
   const directories = mapped.filter((path) => /^lib(?:c|stdc\+\+|gcc_s)[-.]/.test(basename(path))).map(dirname)
   const files = [
     await describeFile('node/glibc/ld.so', loader, 0o755),
-    describeText('node/glibc/start', START, 0o755),
+    describeText('node/glibc/start', START_SCRIPT, 0o755),
     describeText('node/glibc/LICENSE', NOTICE),
   ]
   for (const name of LIBRARIES) {

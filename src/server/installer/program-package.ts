@@ -7,13 +7,19 @@ import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
 import { findUnbundled, UNBUNDLED, UNBUNDLED_FILES } from '../../base/runtime/unbundled.ts'
 import { describeFile, describeText } from './tar-files.ts'
 
-/** Anyone can download these. The project's directory may be a clone, with an operator's settings and secrets beside them. */
+/**
+ * An allowlist, because anyone can download these files. The project directory may be a clone that also contains an
+ * operator's settings and secrets.
+ */
 const OWN_FILES = [
   ...['dist/*.{js,js.map,sh}', 'dist/commit.txt', 'docs/**/*.{md,png,svg}'],
   ...['LICENSE', 'THIRD-PARTY-LICENSES.txt', 'dist/THIRD-PARTY-LICENSES.txt'],
 ]
 
-/** The files of an npm package with the running program and all that it needs but Node.js. @throws plain system errors */
+/**
+ * The files of an npm package with the running program and all its dependencies except Node.js.
+ * @throws plain system errors
+ */
 export async function listProgramFiles(): Promise<TarFile[]> {
   const project = fileURLToPath(PROJECT_FOLDER)
   const { name, version, license } = await readManifest(project)

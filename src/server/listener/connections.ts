@@ -5,29 +5,29 @@ import type { Log } from '../../base/log.ts'
 
 /** File descriptors for everything but clients: the program, origins, git, the admin API. At most half of all. */
 const RESERVED_FILES = 1_024
-/** Each has a socket, and half of them may read an archive. */
+/** Each connection has a socket, and half of them may read an archive. */
 const FILES_PER_CONNECTION = 1.5
 
 /**
- * The connections of a server. Node regards a connection without a request as busy, and does not know one that never finished
- * its TLS handshake. Either would delay a stop for minutes.
+ * Tracks a server's connections. Node regards a connection without a request as busy, and does not track one that never
+ * finished its TLS handshake. Either would delay a shutdown for minutes.
  */
 export class Connections {
   /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
   readonly #open = new Map<string | Socket, { readonly socket: Socket; responses: number }>()
 
-  /** Beyond `max`, each new connection closes the oldest one without a running response, which may be the new one itself. */
+  /** Beyond `max`, each new connection closes the oldest idle connection, which may be the new one itself. */
   constructor(server: Server, max: number) {
     server.on('connection', (socket: Socket) => {
-      const ends = endsOf(socket)
+      const key = getConnectionKey(socket)
       const connection = { socket, responses: 0 }
-      this.#open.set(ends, connection)
+      this.#open.set(key, connection)
       // A client that reconnects may use the same addresses before the old connection is reported as closed.
-      socket.once('close', () => this.#open.get(ends) === connection && this.#open.delete(ends))
+      socket.once('close', () => this.#open.get(key) === connection && this.#open.delete(key))
       if (this.#open.size > max) this.closeIdle(1)
     })
     server.on('request', ({ socket }, outgoing) => {
-      const connection = this.#open.get(endsOf(socket))
+      const connection = this.#open.get(getConnectionKey(socket))
       if (connection === undefined) return
       connection.responses++
       outgoing.once('close', () => {
@@ -39,9 +39,9 @@ export class Connections {
   /** Closes connections without a running response, the oldest first. */
   closeIdle(count = Number.POSITIVE_INFINITY): void {
     let closed = 0
-    for (const [ends, { socket, responses }] of this.#open) {
+    for (const [key, { socket, responses }] of this.#open) {
       if (responses > 0) continue
-      this.#open.delete(ends)
+      this.#open.delete(key)
       socket.destroy()
       if (++closed === count) return
     }
@@ -54,16 +54,16 @@ export class Connections {
 }
 
 /** Includes our own address, because one client port may be connected to two of them. */
-function endsOf(socket: Socket): string | Socket {
+function getConnectionKey(socket: Socket): string | Socket {
   const { remoteAddress, remotePort, localAddress, localPort } = socket
   return remoteAddress === undefined ? socket : `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`
 }
 
 /** Lowers a number of client connections, with a warning, until they cannot use up the process's file descriptors. */
-export function fitOpenFiles(wanted: number, log: Log, openFiles = readOpenFilesLimit()): number {
+export function fitOpenFiles(configured: number, log: Log, openFiles = readOpenFilesLimit()): number {
   const maxConnections = Math.floor(Math.max(openFiles - RESERVED_FILES, openFiles / 2) / FILES_PER_CONNECTION)
-  if (maxConnections >= wanted) return wanted
-  const needed = Math.ceil(wanted * FILES_PER_CONNECTION) + RESERVED_FILES
+  if (maxConnections >= configured) return configured
+  const needed = Math.ceil(configured * FILES_PER_CONNECTION) + RESERVED_FILES
   log.warn({ openFiles, maxConnections }, `listen.maxConnections is lowered; raise ulimit -n to ${needed}`)
   return maxConnections
 }

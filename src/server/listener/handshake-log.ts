@@ -1,6 +1,6 @@
 import type { Log } from '../../base/log.ts'
 
-/** Strangers can cause these lines, so they must not fill the log. */
+/** Anyone can cause these lines, so they must not fill the log. */
 const INTERVAL_MS = 10_000
 
 const CAUSES: Readonly<Record<string, string>> = {

@@ -10,13 +10,13 @@ import { oneAtATime } from './pipelining.ts'
 import { claimSocket } from './unix-socket.ts'
 
 /** A connection without any traffic is closed after this time. */
-const SOCKET_SILENCE_MS = 300_000
+const SOCKET_IDLE_TIMEOUT_MS = 300_000
 /** A connection without a running request is closed after this time. */
 export const KEEP_ALIVE_MS = 65_000
 
 /** Time limits for the request headers and for the whole request. */
-const HEADERS_MS = 60_000
-const REQUEST_MS = 300_000
+const HEADERS_TIMEOUT_MS = 60_000
+const REQUEST_TIMEOUT_MS = 300_000
 
 /** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
@@ -25,16 +25,16 @@ export interface ListenerOptions extends HeaderLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */
   readonly key: 'listen' | 'admin.listen'
-  /** Undefined for plain HTTP, for example behind a proxy that ends TLS. */
+  /** Undefined for plain HTTP, for example behind a proxy that terminates TLS. */
   readonly identity: Pick<TlsIdentity, 'secureContext' | 'contextForName' | 'onChange'> | undefined
   readonly handle: RequestListener
-  /** Gets every connection first; `handOver` passes it on to the HTTP server. Default: the HTTP server gets it directly. */
+  /** If set, receives every connection first. `handOver` passes the connection on to the HTTP server. */
   readonly accept?: (socket: Socket, handOver: () => void) => void
-  /** As in `Connections`. Default: 256. */
+  /** See `ConnectionTracker`. Default: 256. */
   readonly maxConnections?: number
   /** Requests may take any time, as long as bytes keep arriving. Default: five minutes at most. */
   readonly takesUploads?: boolean
-  /** Called when a TLS handshake fails, usually because the client does not trust our certificate or speaks plain http. */
+  /** Called when a TLS handshake fails, usually because the client distrusts our certificate or uses plain HTTP. */
   readonly onHandshakeFailure: (error: Error) => void
 }
 
@@ -55,16 +55,17 @@ export async function openListener(options: ListenerOptions): Promise<Listener> 
   const http = {
     keepAliveTimeout: KEEP_ALIVE_MS,
     optimizeEmptyRequests: true,
-    headersTimeout: HEADERS_MS,
-    requestTimeout: takesUploads ? 0 : REQUEST_MS,
+    headersTimeout: HEADERS_TIMEOUT_MS,
+    requestTimeout: takesUploads ? 0 : REQUEST_TIMEOUT_MS,
   }
   const server =
     identity === undefined
       ? createHttpServer(http, handle)
       : createSecureServer(identity, http, handle).on('tlsClientError', onHandshakeFailure)
   rejectMalformedRequests(server, options)
-  server.setTimeout(SOCKET_SILENCE_MS)
-  if (accept !== undefined) acceptFirst(server, identity === undefined ? 'connection' : 'secureConnection', accept)
+  server.setTimeout(SOCKET_IDLE_TIMEOUT_MS)
+  if (accept !== undefined)
+    interceptConnections(server, identity === undefined ? 'connection' : 'secureConnection', accept)
   const connections = new Connections(server, options.maxConnections ?? 256)
   const release = await bind(server, address, key)
   const bound = server.address()
@@ -90,7 +91,8 @@ function createSecureServer(
     inUse = context
   }
   identity.onChange(() => use(identity.secureContext()))
-  // Clients send no name for an IP address, and then Node.js has no callback. A connection keeps the context that it began with.
+  // Clients send no SNI for an IP address, so Node.js does not call `SNICallback`. A connection keeps the context that
+  // it began with.
   if (identity.contextForName)
     server.prependListener('connection', (socket: Socket) => use(identity.secureContext(socket.localAddress)))
   return server
@@ -124,7 +126,7 @@ export function urlOf(address: ListenAddress, { port, secure }: { port: number; 
 }
 
 /** The HTTP server gets connections by listening to this event. `accept` takes its place and may call it. */
-function acceptFirst(server: Server, event: string, accept: NonNullable<ListenerOptions['accept']>): void {
+function interceptConnections(server: Server, event: string, accept: NonNullable<ListenerOptions['accept']>): void {
   const listeners = server.listeners(event)
   server.removeAllListeners(event)
   server.on(event, (socket: Socket) => {

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream'
 /** For the request line and all headers. A JWT with hundreds of groups needs more than other requests. */
 export const MAX_HEADER_BYTES = { usual: 16 * 1024, withJwts: 64 * 1024 }
 
-/** How long a client may go on sending. Closing at once would reset the connection and lose the response. */
+/** How long a client may keep sending. Closing immediately would reset the connection and lose the response. */
 const LINGER_MS = 1_000
 /** The statuses that Node.js itself would send; all other parse errors get 400. */
 const STATUSES: Readonly<Record<string, number>> = { HPE_CHUNK_EXTENSIONS_OVERFLOW: 413, ERR_HTTP_REQUEST_TIMEOUT: 408 }
@@ -16,13 +16,13 @@ export interface HeaderLimitOptions {
   readonly onOversizedHeaders?: (message: string) => void
 }
 
-/** Limits headers, and responds to requests that cannot be parsed. Unlike Node.js, it explains when headers are too large. */
+/** Limits the header size, and responds to unparsable requests. Unlike Node.js, it explains a 431. */
 export function rejectMalformedRequests(server: Server, { takesJwts, onOversizedHeaders }: HeaderLimitOptions): void {
   const limit = () => MAX_HEADER_BYTES[takesJwts?.() ? 'withJwts' : 'usual']
   // Node.js reads this property for each connection, so a reload can change the limit.
   Object.defineProperty(server, 'maxHeaderSize', { get: limit })
   server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex & { _httpMessage?: ServerResponse }) => {
-    // The parser repeats its error for each further piece of the request.
+    // The parser repeats its error for each further chunk of the request.
     if (socket.writableEnded) return
     const canRespond = socket.writable && socket._httpMessage?.headersSent !== true
     if (canRespond && error.code === 'HPE_HEADER_OVERFLOW') {

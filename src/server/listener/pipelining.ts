@@ -6,8 +6,8 @@ const MAX_WAITING = 1_000
 const MAX_WAITING_IN_TOTAL = 5_000
 
 /**
- * Handles the pipelined requests of a connection one after another. Node.js would start all of them at once, each with its
- * own open file and buffers. A connection is closed if it has too many waiting requests, alone or together with all others.
+ * Handles a connection's pipelined requests one at a time. Node.js would start them all concurrently, each with its own
+ * open file and buffers. A connection is closed if it exceeds its own or the global limit on waiting requests.
  */
 export function oneAtATime(handle: RequestListener): RequestListener {
   const queues = new WeakMap<Socket, { length: number }>()
@@ -21,7 +21,7 @@ export function oneAtATime(handle: RequestListener): RequestListener {
     return queue
   }
   return (incoming, outgoing) => {
-    // A response gets the socket when all earlier ones have left.
+    // A response gets the socket when all earlier responses have been sent.
     if (outgoing.socket !== null) return handle(incoming, outgoing)
     const { socket } = incoming
     if (socket.destroyed) return

@@ -7,18 +7,18 @@ const KEY = 'admin.listen.socket'
 /** The longest path in `sockaddr_un`, without the name of the directory in which a socket is prepared. */
 const MAX_BYTES = 107 - '/.tXXXXXX'.length
 const GROUP_AND_OTHERS_WRITE = 0o022
-/** On the same machine, a process that listens accepts a connection at once. */
+/** On the same machine, a listening process accepts a connection immediately. */
 const CONNECT_MS = 2_000
 
 /**
- * Listens on a Unix socket that only this user can use (mode 0600). The socket is prepared in a private directory beside its
- * final place and then renamed, so that no other user can connect before its mode is set. The socket of a killed process is
- * replaced. Resolves to a function that removes the socket; call it before the server is closed.
- * @throws MirrorError `CONFIGURATION` if a process listens there, if the path is something else, or if other users can write
+ * Listens on a Unix socket that only this user can use (mode 0600). The socket is created in a private directory next
+ * to its final path and then renamed, so that no other user can connect before its mode is set. The socket of a killed
+ * process is replaced. Resolves to a function that removes the socket. Call it before closing the server.
+ * @throws MirrorError `CONFIGURATION` if a process listens there, the path is not a socket, or other users can write to
  *   the directory
  */
 export async function claimSocket(path: string, listen: (path: string) => Promise<void>): Promise<() => Promise<void>> {
-  if (Buffer.byteLength(path) > MAX_BYTES) throw unusable(path, `its path is longer than ${MAX_BYTES} bytes`)
+  if (Buffer.byteLength(path) > MAX_BYTES) throw unusableSocketError(path, `its path is longer than ${MAX_BYTES} bytes`)
   try {
     await prepareDirectory(path)
     await assertFree(path)
@@ -35,7 +35,7 @@ export async function claimSocket(path: string, listen: (path: string) => Promis
     return () => removeSocket(path, ino)
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    throw unusable(path, (error as NodeJS.ErrnoException).code ?? String(error), error)
+    throw unusableSocketError(path, (error as NodeJS.ErrnoException).code ?? String(error), error)
   }
 }
 
@@ -45,27 +45,28 @@ async function prepareDirectory(path: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   const { mode, uid } = await stat(directory)
   const own = process.geteuid?.()
-  if (uid !== 0 && uid !== own) throw unusable(path, `its directory belongs to another user (uid ${uid})`)
+  if (uid !== 0 && uid !== own) throw unusableSocketError(path, `its directory belongs to another user (uid ${uid})`)
   if ((mode & GROUP_AND_OTHERS_WRITE) === 0) return
   const advice = `use a directory below it, such as ${join(directory, 'terramirror', 'admin.sock')}, which is created with the right mode`
-  throw unusable(path, `other users can write to its directory; ${advice}`)
+  throw unusableSocketError(path, `other users can write to its directory; ${advice}`)
 }
 
 async function assertFree(path: string): Promise<void> {
   const found = await lstat(path).catch(ignoreMissing)
   if (found === undefined) return
   if (!found.isSocket())
-    throw unusable(path, 'a file that is not a socket exists there; remove it or choose another path')
-  if (await isAnswered(path)) throw unusable(path, 'another process listens there; stop it or choose another path')
+    throw unusableSocketError(path, 'a file that is not a socket exists there; remove it or choose another path')
+  if (await hasListener(path))
+    throw unusableSocketError(path, 'another process listens there; stop it or choose another path')
 }
 
 /** Only a refused connection proves that no process listens: one that is too busy to respond still exists. */
-function isAnswered(path: string): Promise<boolean> {
+function hasListener(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path)
-    const end = (answered: boolean): void => {
+    const end = (isListening: boolean): void => {
       socket.destroy()
-      resolve(answered)
+      resolve(isListening)
     }
     socket.setTimeout(CONNECT_MS, () => end(true))
     socket.once('connect', () => end(true))
@@ -86,6 +87,6 @@ function ignoreMissing(error: NodeJS.ErrnoException): undefined {
   throw error
 }
 
-function unusable(path: string, reason: string, cause?: unknown): MirrorError {
+function unusableSocketError(path: string, reason: string, cause?: unknown): MirrorError {
   return new MirrorError('CONFIGURATION', `cannot listen on the socket ${path}: ${reason}`, { key: KEY }, cause)
 }

@@ -7,7 +7,7 @@ import ipaddr from 'ipaddr.js'
  */
 export type AddressClass = 'public' | 'private' | 'forbidden'
 
-/** The connection guard rejected an address. `reason` names it, for people. */
+/** The connection guard rejected an address. `reason` is a readable explanation that includes the address. */
 export class AddressRefused extends Error {
   override readonly name = 'AddressRefused'
   readonly reason: string

@@ -22,19 +22,19 @@ export interface ArchiveJob {
 }
 
 const maxRedirects = 10
-/** Clients wait for an archive without a time limit. No one should wait for hours. */
-const patienceMs = 180_000
+/** Caps the wait for rate limits. Clients have no timeout for archives, but should not wait for hours. */
+const maxWaitMs = 180_000
 /**
- * How long an archive that broke off waits for its origin to come back. Terraform does not repeat archives, so that a short
- * restart of the origin would fail a whole `terraform init`.
+ * How long an interrupted download waits for its origin to come back. Terraform does not retry archives, so a short
+ * restart of the origin would otherwise fail a whole `terraform init`.
  */
-const absenceMs = 30_000
+const reconnectWindowMs = 30_000
 /** An attempt that received this many bytes counts as progress. */
 const progressBytes = 1_000_000
 
-/** Opens an archive as `OriginClient.openArchive` promises. */
+/** Implements `OriginClient.openArchive`. */
 export async function openArchive(rules: OriginRules, job: ArchiveJob): Promise<ArchiveStream> {
-  const download = new ArchiveDownload(rules, job)
+  const download = new ResumableDownload(rules, job)
   await download.open()
   return download
 }
@@ -44,12 +44,12 @@ interface Entity {
   /** Strong ETag or Last-Modified, for `If-Range`. */
   readonly validator: string | undefined
   readonly etag: string | undefined
-  /** Length of the whole archive; undefined if it was not stated, or if the body is encoded. */
+  /** Length of the whole archive. Undefined if it was not declared, or if the body is encoded. */
   readonly size: number | undefined
   readonly resumable: boolean
 }
 
-class ArchiveDownload implements ArchiveStream {
+class ResumableDownload implements ArchiveStream {
   readonly #rules: OriginRules
   readonly #job: ArchiveJob
   readonly #retries: Retries
@@ -60,7 +60,7 @@ class ArchiveDownload implements ArchiveStream {
   constructor(rules: OriginRules, job: ArchiveJob) {
     this.#rules = rules
     this.#job = job
-    this.#retries = new Retries({ ...job.retry, url: job.url, patienceMs })
+    this.#retries = new Retries({ ...job.retry, url: job.url, patienceMs: maxWaitMs })
   }
 
   get size(): number | undefined {
@@ -75,7 +75,7 @@ class ArchiveDownload implements ArchiveStream {
     for (;;) {
       const before = this.#received
       try {
-        yield* this.#pieces()
+        yield* this.#readChunks()
         return
       } catch (error) {
         if (!(error instanceof AttemptFailed)) throw error
@@ -83,16 +83,16 @@ class ArchiveDownload implements ArchiveStream {
         await this.#retries.pause(error)
       }
       const { retry, url } = this.#job
-      const reopening = new Retries({ ...retry, url, patienceMs, persistMs: absenceMs })
+      const reopening = new Retries({ ...retry, url, patienceMs: maxWaitMs, persistMs: reconnectWindowMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
-      // Even if nothing was received: the new response may state another length.
+      // Restart even if nothing was received, because the new response may declare another length.
       this.#received = 0
       yield { kind: 'restart' }
     }
   }
 
-  async *#pieces(): AsyncGenerator<ArchivePiece, void, undefined> {
+  async *#readChunks(): AsyncGenerator<ArchivePiece, void, undefined> {
     const response = this.#response
     if (response === undefined) throw new Error('an archive can be read only once')
     this.#response = undefined
@@ -108,14 +108,14 @@ class ArchiveDownload implements ArchiveStream {
     }
   }
 
-  /** Resumes the archive where it broke off, or opens it from the start. @returns whether it was resumed */
+  /** Resumes the download where it was interrupted, or else restarts it. Returns true if it was resumed. */
   async #reopen(): Promise<boolean> {
     if (this.#received > 0 && this.#entity.resumable) {
       const response = await this.#send({
         range: `bytes=${this.#received}-`,
         ...(this.#entity.validator !== undefined && { 'if-range': this.#entity.validator }),
       })
-      if (continues(response, this.#entity, this.#received)) {
+      if (isContinuation(response, this.#entity, this.#received)) {
         this.#response = response
         return true
       }
@@ -136,7 +136,7 @@ class ArchiveDownload implements ArchiveStream {
   }
 
   #begin(response: OriginResponse): void {
-    const entity = entityOf(response)
+    const entity = readEntity(response)
     if (entity.size !== undefined && entity.size > this.#job.maxBytes) {
       response.body.destroy()
       throw tooLarge(response.url, this.#job.maxBytes)
@@ -159,7 +159,7 @@ class ArchiveDownload implements ArchiveStream {
   }
 }
 
-function entityOf(response: OriginResponse): Entity {
+function readEntity(response: OriginResponse): Entity {
   const etag = findHeader(response, 'etag')
   const validator = etag?.startsWith('"') ? etag : findHeader(response, 'last-modified')
   const encoded = contentEncodings(response).length > 0
@@ -168,7 +168,7 @@ function entityOf(response: OriginResponse): Entity {
 }
 
 /** Whether a response to a range request is the rest of the same archive. */
-function continues(response: OriginResponse, entity: Entity, start: number): boolean {
+function isContinuation(response: OriginResponse, entity: Entity, start: number): boolean {
   if (response.status !== 206 || contentEncodings(response).length > 0) return false
   const [, first, last, total] = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findHeader(response, 'content-range') ?? '') ?? []
   const etag = findHeader(response, 'etag')

@@ -8,7 +8,7 @@ import { findHeader, type OriginResponse } from './response.ts'
 export interface BodyOptions {
   readonly signal: AbortSignal
   readonly observer: UpstreamObserver
-  /** How long the upstream may be silent. Time in which no one reads does not count. */
+  /** How long the upstream may send nothing. Time in which no one reads does not count. */
   readonly idleTimeoutMs: number
   /** Lowest average over each `idleTimeoutMs` of waiting; 0 for no minimum. */
   readonly minBytesPerSecond: number
@@ -25,8 +25,8 @@ const DECODERS = new Map<string, () => Transform>([
 ])
 
 /**
- * The content codings of a response, outermost last. Unknown ones are ignored, as clients ignore them: object stores repeat
- * whatever was set at the upload, such as `aws-chunked` or `UTF-8`.
+ * The content encodings of a response, outermost last. Like clients, this ignores unknown encodings, because object
+ * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
  */
 export function contentEncodings(response: OriginResponse): readonly string[] {
   const header = findHeader(response, 'content-encoding') ?? ''
@@ -37,9 +37,8 @@ export function contentEncodings(response: OriginResponse): readonly string[] {
 }
 
 /**
- * Reads and decodes the body of a response. Leaving the loop early closes the connection. Memory use does not depend on
- * the size of the body.
- * @throws MirrorError `UPSTREAM_INVALID` for a broken coding; AttemptFailed if the body is torn, silent or
+ * Reads and decodes a response body, in constant memory. Leaving the loop early closes the connection.
+ * @throws MirrorError `UPSTREAM_INVALID` for a broken encoding, or AttemptFailed if the body is truncated, stalled or
  *   too slow
  */
 export async function* readBody(
@@ -71,7 +70,7 @@ async function* decode(
   } catch (error) {
     if (wireError !== undefined) throw wireError
     if (signal.aborted) throw failureOf(error, { url, signal })
-    // A torn body without a stated length looks complete. Only its coding shows that the end is missing.
+    // A truncated body without a declared length looks complete. Only its encoding shows that the end is missing.
     if (error instanceof Error && 'code' in error && error.code === 'Z_BUF_ERROR') {
       throw torn(url, 'the response was interrupted', error)
     }

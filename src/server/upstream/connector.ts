@@ -40,8 +40,8 @@ export function createConnector(options: ConnectorOptions): buildConnector.conne
     return (target, callback) => connect({ ...target, hostname: address.host, port: String(address.port) }, callback)
   }
   return (target, callback) => {
-    const refused = isIP(hostname) === 0 ? undefined : findRefusal(hostname, hostname, allowPrivate)
-    if (refused !== undefined) return callback(refused, null)
+    const blocked = isIP(hostname) === 0 ? undefined : findRefusal(hostname, hostname, allowPrivate)
+    if (blocked !== undefined) return callback(blocked, null)
     // Returning the socket lets undici cancel the attempt.
     return connect(target, callback)
   }
@@ -49,14 +49,14 @@ export function createConnector(options: ConnectorOptions): buildConnector.conne
 
 function createGuardedLookup(allowPrivate: boolean): LookupFunction {
   return (hostname, lookupOptions, callback) => {
-    lookUpHost(hostname, { ...lookupOptions, all: true }, (error, answers) => {
-      if (error !== null || typeof answers === 'string') return callback(error, '')
-      for (const { address } of answers) {
-        const refused = findRefusal(hostname, address, allowPrivate)
-        if (refused !== undefined) return callback(refused, '')
+    lookUpHost(hostname, { ...lookupOptions, all: true }, (error, addresses) => {
+      if (error !== null || typeof addresses === 'string') return callback(error, '')
+      for (const { address } of addresses) {
+        const blocked = findRefusal(hostname, address, allowPrivate)
+        if (blocked !== undefined) return callback(blocked, '')
       }
-      if (lookupOptions.all === true) return callback(null, answers)
-      return callback(null, answers[0]?.address ?? '', answers[0]?.family)
+      if (lookupOptions.all === true) return callback(null, addresses)
+      return callback(null, addresses[0]?.address ?? '', addresses[0]?.family)
     })
   }
 }

@@ -7,7 +7,7 @@ export interface HostCredentials {
   readonly basic?: string
 }
 
-/** The parts of a request, redirected or not, that decide about its credentials. */
+/** The parts of a request, redirected or not, that determine its credentials. */
 export interface CredentialQuery {
   readonly url: URL
   /** The URL is on the host of the original request, and the origin itself named that host. */
@@ -18,13 +18,14 @@ export interface CredentialQuery {
 export interface Credentials {
   /** The header's value, or undefined if this host gets none. */
   find(query: CredentialQuery): string | undefined
-  /** The body of an error without secrets: some servers repeat the token that they rejected. */
+  /** Removes secrets from an error body, because some servers echo the token that they rejected. */
   redact(body: Buffer): Buffer
 }
 
 /**
- * The origin's token goes to the origin's own host and port, and to a trusted one. Entries of `hosts` (keyed by
- * `host[:port]`, 443 if no port is given) go to exactly that host and port; they win over a merely trusted token.
+ * The origin's token is sent to the origin's own host and port, and to trusted URLs. Entries of `hosts` (keyed by
+ * `host[:port]`, default port 443) are sent to exactly that host and port. At a trusted URL on another host, they take
+ * precedence over the origin's token.
  */
 export function createCredentials(
   hostname: string,
@@ -39,7 +40,7 @@ export function createCredentials(
   }
   return {
     redact: (body) => {
-      const secrets = [{ token: token?.() }, ...hosts.values()].flatMap(secretsOf)
+      const secrets = [{ token: token?.() }, ...hosts.values()].flatMap(listSecrets)
       const text = body.toString('utf8')
       return Buffer.from(secrets.reduce((shown, secret) => shown.replaceAll(secret, '(redacted)'), text))
     },
@@ -53,7 +54,7 @@ export function createCredentials(
 }
 
 /** Whole values come before their parts. */
-function secretsOf({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
+function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
   const password = basic?.slice(basic.indexOf(':') + 1)
   const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
   return [token, encoded, basic, password].filter((secret) => secret !== undefined).filter((secret) => secret !== '')

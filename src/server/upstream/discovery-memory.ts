@@ -14,7 +14,6 @@ export interface DiscoveryStore {
 
 const SERVICES: readonly ServiceName[] = ['providers.v1', 'modules.v1']
 
-/** A document, and when it was fetched in milliseconds since 1970. */
 const RememberedDiscovery = z
   .object({ fetchedAt: z.number(), document: DiscoveryDocument })
   .refine(({ document }) => SERVICES.some((service) => findUsable(document, service) !== undefined))
@@ -27,7 +26,7 @@ export class DiscoveryMemory {
   readonly #store: DiscoveryStore
   readonly #log: Log
   #loading: Promise<void> | undefined
-  #remembered: RememberedDiscovery | undefined
+  #cached: RememberedDiscovery | undefined
 
   constructor(parts: { hostname: Hostname; store: DiscoveryStore; log: Log }) {
     this.#hostname = parts.hostname
@@ -37,21 +36,21 @@ export class DiscoveryMemory {
 
   /** Undefined before the first document; see `load`. */
   get current(): RememberedDiscovery | undefined {
-    return this.#remembered
+    return this.#cached
   }
 
   /** Reads the document of an earlier process, unless there is a newer one. Never fails. */
   async load(): Promise<void> {
-    if (this.#remembered !== undefined) return
+    if (this.#cached !== undefined) return
     this.#loading ??= this.#load()
     await this.#loading
   }
 
   /** Replaces the document. Never fails. */
-  async keep(remembered: RememberedDiscovery): Promise<void> {
-    this.#remembered = remembered
+  async keep(cached: RememberedDiscovery): Promise<void> {
+    this.#cached = cached
     try {
-      await this.#store.set(this.#key, remembered)
+      await this.#store.set(this.#key, cached)
     } catch (error) {
       this.#warn(error, 'could not be saved')
     }
@@ -59,7 +58,7 @@ export class DiscoveryMemory {
 
   /** Undefined says nothing about the origin: only a new document can prove that a service does not exist. */
   findService(service: ServiceName): URL | undefined {
-    return this.#remembered && findUsable(this.#remembered.document, service)
+    return this.#cached && findUsable(this.#cached.document, service)
   }
 
   get #key(): string {
@@ -69,7 +68,7 @@ export class DiscoveryMemory {
   async #load(): Promise<void> {
     try {
       const { success, data } = RememberedDiscovery.safeParse(await this.#store.get(this.#key))
-      if (success) this.#remembered ??= data
+      if (success) this.#cached ??= data
     } catch (error) {
       this.#loading = undefined
       this.#warn(error, 'could not be read')
@@ -77,8 +76,8 @@ export class DiscoveryMemory {
   }
 
   #warn(error: unknown, what: string): void {
-    const facts = isMirrorError(error) ? { code: error.code, reason: error.message } : { reason: String(error) }
-    this.#log.warn({ hostname: this.#hostname, ...facts }, `the discovery document ${what}`)
+    const fields = isMirrorError(error) ? { code: error.code, reason: error.message } : { reason: String(error) }
+    this.#log.warn({ hostname: this.#hostname, ...fields }, `the discovery document ${what}`)
   }
 }
 

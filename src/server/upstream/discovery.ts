@@ -23,13 +23,13 @@ export interface DiscoveryOptions {
   readonly log: Log
 }
 
-/** Callers wait as long as they can; a slow document is still kept for the next ones. */
+/** Long, because a document that arrives after its callers have timed out is still cached for later callers. */
 const REFRESH_TIMEOUT_MS = 5 * 60_000
 const RETRY_AFTER_MS = 10_000
 const MAX_BYTES = 1024 * 1024
 const MAX_REDIRECTS = 3
 
-/** The origin said that it offers no services. Each caller adds which service it wanted. */
+/** The origin responded that it offers no services. Each caller adds which service it requested. */
 class NoDocument extends Error {
   readonly upstreamUrl: string
 
@@ -47,7 +47,7 @@ class NoDocument extends Error {
 export class Discovery {
   readonly #options: DiscoveryOptions
   readonly #wellKnown: string
-  readonly #memory: DiscoveryMemory
+  readonly #cache: DiscoveryMemory
   readonly #revalidator: Revalidator<RememberedDiscovery>
   #running = 0
 
@@ -56,23 +56,23 @@ export class Discovery {
     this.#revalidator = new Revalidator(options)
     this.#wellKnown = `https://${options.hostname}/.well-known/terraform.json`
     const { hostname, memory: store, log } = options
-    this.#memory = new DiscoveryMemory({ hostname, store, log })
+    this.#cache = new DiscoveryMemory({ hostname, store, log })
   }
 
   /**
    * The base URL of a service, to resolve paths against.
-   * @throws MirrorError `NO_PROVIDER_SERVICE` or `NO_MODULE_SERVICE` only if the origin itself says so; `UPSTREAM_*`;
-   *   `UPSTREAM_TIMEOUT` if the request's signal fires first (or its reason, if that is a MirrorError); `CONFIGURATION`
-   *   if the override is not a usable URL
+   * @throws MirrorError `NO_PROVIDER_SERVICE` or `NO_MODULE_SERVICE`, only if the origin itself says so
+   * @throws MirrorError `UPSTREAM_*`, or `CONFIGURATION` if the override is not a usable URL
+   * @throws MirrorError `UPSTREAM_TIMEOUT` if the signal fires first (or its reason, if that is a MirrorError)
    */
   async serviceBase(service: ServiceName, request: UpstreamRequest): Promise<{ url: URL }> {
     const override = this.#options.overrides[service]
     if (override !== undefined) return { url: this.#parseOverride(service, override) }
 
-    await this.#memory.load()
+    await this.#cache.load()
     const { hostname, freshForMs, graceMs } = this.#options
     const { signal, hops } = request
-    const known = this.#memory.findService(service) && this.#memory.current
+    const known = this.#cache.findService(service) && this.#cache.current
     const cancelled = new AbortController()
     const cached = known && { value: known, at: known.fetchedAt }
     const times = { freshForMs, graceMs, backOffMs: RETRY_AFTER_MS }
@@ -83,28 +83,28 @@ export class Discovery {
         deadline: signal,
         timeoutError: () => (isMirrorError(signal.reason) ? signal.reason : this.#timeoutError()),
       })
-      return this.#getFrom(value, service)
+      return this.#requireService(value, service)
     } catch (error) {
       // A caller that ran out of time retries and wants the result; one that was cancelled does not.
       if (isMirrorError(signal.reason)) cancelled.abort(signal.reason)
       if (!(error instanceof NoDocument)) throw error
       const { upstreamUrl, message } = error
-      throw new MirrorError(ABSENCE[service], message, { hostname, upstreamUrl, upstreamStatus: 404 })
+      throw new MirrorError(NO_SERVICE_CODES[service], message, { hostname, upstreamUrl, upstreamStatus: 404 })
     }
   }
 
   /** True while the first document of this origin is on its way. */
   get isAwaitingFirst(): boolean {
-    return this.#running > 0 && this.#memory.current === undefined
+    return this.#running > 0 && this.#cache.current === undefined
   }
 
-  #getFrom({ document }: RememberedDiscovery, service: ServiceName): { url: URL } {
+  #requireService({ document }: RememberedDiscovery, service: ServiceName): { url: URL } {
     const url = findService(document, service)
     if (url !== undefined) return { url }
     const { hostname } = this.#options
     const offered = Object.keys(document.services).slice(0, 12).join(', ').slice(0, 300)
     throw new MirrorError(
-      ABSENCE[service],
+      NO_SERVICE_CODES[service],
       `${hostname} offers no usable ${service} service; it offers ${offered === '' ? 'none at all' : offered}`,
       { hostname, upstreamUrl: redactUrl(document.url) },
     )
@@ -130,8 +130,8 @@ export class Discovery {
     try {
       return await this.#fetch(hops, abandoned)
     } catch (error) {
-      if (this.#memory.current !== undefined && !abandoned.aborted)
-        log.warn({ hostname, ...describe(error) }, 'service discovery failed; the cached result stays in use')
+      if (this.#cache.current !== undefined && !abandoned.aborted)
+        log.warn({ hostname, ...toLogFields(error) }, 'service discovery failed; the cached result stays in use')
       throw error
     } finally {
       this.#running -= 1
@@ -156,10 +156,10 @@ export class Discovery {
     })
     // A document that no client can use must not replace a good one.
     findService(document, 'providers.v1')
-    if (this.#memory.findService('modules.v1') !== undefined) findService(document, 'modules.v1')
-    const remembered = { fetchedAt: now(), document }
-    await this.#memory.keep(remembered)
-    return remembered
+    if (this.#cache.findService('modules.v1') !== undefined) findService(document, 'modules.v1')
+    const fetched = { fetchedAt: now(), document }
+    await this.#cache.keep(fetched)
+    return fetched
   }
 
   /** If there was a document before, a 404 is an outage: registries behind a broken proxy return 404 for everything. */
@@ -167,7 +167,7 @@ export class Discovery {
     const { hostname } = this.#options
     const upstreamUrl = redactUrl(response.url)
     const upstreamStatus = response.status
-    if (upstreamStatus === 404 && this.#memory.current === undefined) {
+    if (upstreamStatus === 404 && this.#cache.current === undefined) {
       return new NoDocument(`${hostname} offers no Terraform services: ${upstreamUrl} returned 404`, upstreamUrl)
     }
     const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${hint(upstreamStatus)}`
@@ -175,7 +175,7 @@ export class Discovery {
   }
 }
 
-const ABSENCE = { 'providers.v1': 'NO_PROVIDER_SERVICE', 'modules.v1': 'NO_MODULE_SERVICE' } as const
+const NO_SERVICE_CODES = { 'providers.v1': 'NO_PROVIDER_SERVICE', 'modules.v1': 'NO_MODULE_SERVICE' } as const
 
 function hint(status: number): string {
   if (status === 401) return '; check the token of this origin'
@@ -184,6 +184,6 @@ function hint(status: number): string {
   return ''
 }
 
-function describe(error: unknown): Record<string, unknown> {
+function toLogFields(error: unknown): Record<string, unknown> {
   return isMirrorError(error) ? { code: error.code, reason: error.message, ...error.fields } : { reason: String(error) }
 }

@@ -21,7 +21,7 @@ export interface DispatcherOptions {
   readonly connections: number
 }
 
-/** The connections of one origin. Documents have separate ones, so that they never wait for long downloads. */
+/** Metadata requests have their own connections, so that they never wait for long downloads. */
 export interface Dispatchers {
   readonly documents: Dispatcher
   readonly archives: Dispatcher

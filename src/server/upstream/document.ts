@@ -23,20 +23,19 @@ export interface DocumentJob {
   readonly maxBytes: number
   readonly outlineDepth: number | undefined
   readonly memory: DisposableStack | undefined
-  /** How long the upstream may take until its headers. */
   readonly headersTimeoutMs: number
   readonly body: StatusOptions
   readonly retry: Omit<RetryOptions, 'url' | 'patienceMs'>
 }
 
-// Clients wait 8 s for a document. After a longer pause they would be gone.
-const patienceMs = 7_000
+// Clients wait 8 s for metadata. After a longer pause they would be gone.
+const maxWaitMs = 7_000
 const maxErrorBytes = 65_536
 // By then, a client has given up. An origin that is only slow is not queried twice before that.
 const hedgeAfterMs = 9_000
-/** Of one document in memory. Only an outline can come from a larger one. */
+/** The limit for one response in memory. A larger response can only be read as an outline. */
 const maxKeptBytes = 8_000_000
-/** Smaller documents never wait for memory: the connections to their origin bound them. */
+/** Smaller responses never wait for memory, because the number of connections to their origin bounds them. */
 const smallBytes = 256_000
 
 // Both totals are for all origins of the process.
@@ -48,12 +47,12 @@ const receiving = new Budget({
 /** Parsing and storing a list takes about ten times its size. */
 const parsing = new Budget({ name: 'version lists being parsed (6 MB together)', total: 6_000_000, maxWaitMs: 30_000 })
 
-/** Fetches a document as `OriginClient.fetchDocument` promises. */
+/** Implements `OriginClient.fetchMetadata`. */
 export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
   if (job.form !== undefined) {
     return await new Retries({ ...job.retry, retries: 0, url: job.url, patienceMs: 0 }).run(() => fetchOnce(rules, job))
   }
-  const retries = new Retries({ ...job.retry, url: job.url, patienceMs })
+  const retries = new Retries({ ...job.retry, url: job.url, patienceMs: maxWaitMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
   return await retries.run(() => hedge(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
 }
@@ -65,7 +64,7 @@ async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<Document
     signal: job.body.signal,
   })
   await assertNoOutage(response, job.body)
-  const body = response.status < 300 ? await readWhole(response, job) : await readCut(response, job)
+  const body = response.status < 300 ? await readFullBody(response, job) : await readErrorBody(response, job)
   return {
     url: response.url,
     status: response.status,
@@ -76,7 +75,7 @@ async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<Document
   }
 }
 
-async function readWhole(
+async function readFullBody(
   response: OriginResponse,
   { maxBytes, outlineDepth, memory, body }: DocumentJob,
 ): Promise<Buffer> {
@@ -94,10 +93,10 @@ async function readWhole(
       throw failureOf(error, { url, signal: body.signal })
     })
   using shares = new DisposableStack()
-  for await (const whole of readBody(response, body)) {
-    const chunk = outline?.filter(whole) ?? whole
+  for await (const received of readBody(response, body)) {
+    const chunk = outline?.filter(received) ?? received
     const becomesLarge = kept <= smallBytes && kept + chunk.length > smallBytes
-    read += whole.length
+    read += received.length
     kept += chunk.length
     if (read > maxBytes) throw tooLarge(url, maxBytes)
     if (kept > maxKeptBytes) throw tooLarge(url, maxKeptBytes)
@@ -113,7 +112,7 @@ async function readWhole(
   return Buffer.concat(chunks)
 }
 
-async function readCut(response: OriginResponse, { maxBytes, body }: DocumentJob): Promise<Buffer> {
+async function readErrorBody(response: OriginResponse, { maxBytes, body }: DocumentJob): Promise<Buffer> {
   const limit = Math.min(maxBytes, maxErrorBytes)
   const chunks: Buffer[] = []
   let length = 0

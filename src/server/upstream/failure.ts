@@ -46,17 +46,17 @@ export function failureOf(error: unknown, context: FailureContext): AttemptFaile
   if (context.signal.aborted) return abortOf(context, error)
   if (error instanceof AttemptFailed || isMirrorError(error)) return error
   if (error instanceof AddressRefused) return refused(context.url, error.reason, error)
-  const code = codeOf(error)
+  const code = getErrorCode(error)
   if (lacksSecureRenegotiation(error)) {
     const message = `${context.url.host}, or a firewall in between, does not support secure renegotiation (RFC 5746); to connect anyway, set upstream.allowLegacyTls`
     return new MirrorError('UPSTREAM_TLS', message, placeOf(context.url))
   }
   if (code === 'UND_ERR_PRX_TLS' || certificateCodes.test(code)) return certificateFailure(error, context.url)
-  if (error instanceof WaitExceeded || timeoutCodes.has(code)) return timeout(error, context.url)
-  const proxyStatus = proxyStatusOf(error)
+  if (error instanceof WaitExceeded || timeoutCodes.has(code)) return timeoutFailure(error, context.url)
+  const proxyStatus = parseProxyStatus(error)
   if (proxyStatus !== undefined) return proxyFailure(error, proxyStatus, context.url)
   if (code === 'UND_ERR_HEADERS_OVERFLOW') return invalid(context.url, 'its headers are too large', error)
-  return new AttemptFailed(unreachable(context.url, describe(error), error), 'connection')
+  return new AttemptFailed(unreachableError(context.url, describeError(error), error), 'connection')
 }
 
 /** True for the handshake error that `upstream.allowLegacyTls` avoids. */
@@ -66,36 +66,35 @@ export function lacksSecureRenegotiation(error: unknown): boolean {
 
 /** The error for a response that violates HTTP or the protocol. */
 export function invalid(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_INVALID'> {
-  const place = placeOf(url)
+  const fields = placeOf(url)
   return new MirrorError(
     'UPSTREAM_INVALID',
-    `The response from ${place.upstreamUrl} is not usable: ${reason}`,
-    { ...place, reason },
+    `The response from ${fields.upstreamUrl} is not usable: ${reason}`,
+    { ...fields, reason },
     cause,
   )
 }
 
-/** The error for a response that exceeds its limit. */
 export function tooLarge(url: URL, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
-  const place = placeOf(url)
-  const message = `The response from ${place.upstreamUrl} is larger than the limit of ${maxBytes} bytes`
-  return new MirrorError('UPSTREAM_TOO_LARGE', message, { ...place, maxBytes })
+  const fields = placeOf(url)
+  const message = `The response from ${fields.upstreamUrl} is larger than the limit of ${maxBytes} bytes`
+  return new MirrorError('UPSTREAM_TOO_LARGE', message, { ...fields, maxBytes })
 }
 
-/** A body that ended early. */
+/** The retryable error for a body that ended early. */
 export function torn(url: URL, detail: string, cause?: unknown): AttemptFailed {
-  return new AttemptFailed(unreachable(url, detail, cause), 'torn')
+  return new AttemptFailed(unreachableError(url, detail, cause), 'torn')
 }
 
 /** The error for an aborted caller: the reason of its signal if that is a MirrorError, else `UPSTREAM_TIMEOUT`. */
 export function abortOf({ url, signal }: FailureContext, cause?: unknown): MirrorError {
   const reason: unknown = signal.reason
   if (isMirrorError(reason)) return reason
-  const place = placeOf(url)
+  const fields = placeOf(url)
   const isDeadline = reason instanceof DOMException && reason.name === 'TimeoutError'
   const why = isDeadline ? 'did not respond completely within the time limit' : 'was abandoned before it responded'
   const last = cause instanceof AttemptFailed ? ` (previous attempt: ${cause.message})` : ''
-  return new MirrorError('UPSTREAM_TIMEOUT', `${place.upstreamUrl} ${why}${last}`, place, cause ?? reason)
+  return new MirrorError('UPSTREAM_TIMEOUT', `${fields.upstreamUrl} ${why}${last}`, fields, cause ?? reason)
 }
 
 /** Host and redacted URL: the fields that most upstream errors share. */
@@ -115,24 +114,24 @@ const certificateCodes =
   /^(ERR_TLS_CERT_|CERT_|CRL_|UNABLE_TO_|SELF_SIGNED_|DEPTH_ZERO_|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH_|HOSTNAME_MISMATCH|ERROR_IN_CERT)/
 
 function certificateFailure(error: unknown, url: URL): MirrorError {
-  const place = placeOf(url)
-  const subject = codeOf(error) === 'UND_ERR_PRX_TLS' ? `the proxy for ${url.host}` : url.host
+  const fields = placeOf(url)
+  const subject = getErrorCode(error) === 'UND_ERR_PRX_TLS' ? `the proxy for ${url.host}` : url.host
   const message =
-    `The certificate of ${subject} is not trusted: ${describe(error)} (${place.upstreamUrl}). ` +
+    `The certificate of ${subject} is not trusted: ${describeError(error)} (${fields.upstreamUrl}). ` +
     'If a private CA issued it, set caFile to that CA, for the origin or parent, or under hosts or upstream'
-  return new MirrorError('UPSTREAM_TLS', message, place, withoutAdvice(error))
+  return new MirrorError('UPSTREAM_TLS', message, fields, withoutAdvice(error))
 }
 
 /** The log shows causes too, and Node's advice about its own switches would contradict our advice to set caFile. */
 function withoutAdvice(error: unknown): Error {
-  return Object.assign(new Error(describe(error)), { code: codeOf(error) })
+  return Object.assign(new Error(describeError(error)), { code: getErrorCode(error) })
 }
 
-function timeout(error: unknown, url: URL): AttemptFailed {
-  const place = placeOf(url)
+function timeoutFailure(error: unknown, url: URL): AttemptFailed {
+  const fields = placeOf(url)
   const afterMs = error instanceof WaitExceeded ? { afterMs: error.afterMs } : {}
-  const message = `${place.upstreamUrl} did not respond in time: ${describe(error)}`
-  return new AttemptFailed(new MirrorError('UPSTREAM_TIMEOUT', message, { ...place, ...afterMs }, error), 'timeout')
+  const message = `${fields.upstreamUrl} did not respond in time: ${describeError(error)}`
+  return new AttemptFailed(new MirrorError('UPSTREAM_TIMEOUT', message, { ...fields, ...afterMs }, error), 'timeout')
 }
 
 function proxyFailure(error: unknown, status: number, url: URL): AttemptFailed | MirrorError {
@@ -140,33 +139,36 @@ function proxyFailure(error: unknown, status: number, url: URL): AttemptFailed |
     status === 407
       ? "the proxy did not accept the mirror's credentials (407)"
       : `the proxy refused the connection (${status})`
-  const failure = unreachable(url, why, error)
+  const failure = unreachableError(url, why, error)
   return status >= 500 ? new AttemptFailed(failure, 'connection') : failure
 }
 
-function unreachable(url: URL, why: string, cause: unknown): MirrorError<'UPSTREAM_UNREACHABLE'> {
-  const place = placeOf(url)
-  return new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${place.upstreamUrl}: ${why}`, place, cause)
+function unreachableError(url: URL, why: string, cause: unknown): MirrorError<'UPSTREAM_UNREACHABLE'> {
+  const fields = placeOf(url)
+  return new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${fields.upstreamUrl}: ${why}`, fields, cause)
 }
 
 // undici has no error code for a proxy that rejects a connection.
-function proxyStatusOf(error: unknown): number | undefined {
+function parseProxyStatus(error: unknown): number | undefined {
   const message = error instanceof Error ? error.message : ''
   const status = /^Proxy response \((\d{3})\)|^Proxy Authentication Required \((407)\)/.exec(message)
   return status === null ? undefined : Number(status[1] ?? status[2])
 }
 
-function codeOf(error: unknown): string {
+function getErrorCode(error: unknown): string {
   return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : ''
 }
 
 /** Removes what OpenSSL and Node add to the reason: source file names, and advice that does not apply here. */
-function describe(error: unknown): string {
+function describeError(error: unknown): string {
   const message = error instanceof Error ? error.message : String(error)
-  if (codeOf(error) === 'ERR_SSL_PACKET_LENGTH_TOO_LONG' || codeOf(error) === 'ERR_SSL_WRONG_VERSION_NUMBER') {
+  if (
+    getErrorCode(error) === 'ERR_SSL_PACKET_LENGTH_TOO_LONG' ||
+    getErrorCode(error) === 'ERR_SSL_WRONG_VERSION_NUMBER'
+  ) {
     return 'it does not speak TLS; for plain http set allowHttp and services for the origin'
   }
   const [, openSslReason] = /^[0-9A-F]+:error:[0-9A-F]+:[^:]*:[^:]*:([^:]+):/.exec(message) ?? []
   const text = openSslReason ?? message.replace(/; if the root CA is installed locally.*$/s, '')
-  return text === '' ? codeOf(error) || 'unknown failure' : text
+  return text === '' ? getErrorCode(error) || 'unknown failure' : text
 }

@@ -11,11 +11,11 @@ export interface DocumentRequest {
   readonly accept?: string
   /** Limit of the decoded body in bytes. */
   readonly maxBytes: number
-  /** For large JSON of which only the top levels matter: the body keeps this many levels, as `JsonOutline` describes. */
+  /** Keeps only this many levels of a large JSON body. See `JsonDepthPruner`. */
   readonly outlineDepth?: number | undefined
   /** As in `UpstreamRequest`. */
   readonly memory?: DisposableStack | undefined
-  /** How many redirects are followed; default 5. */
+  /** How many redirects are followed. Default: 10. */
   readonly maxRedirects?: number
   /**
    * Send the origin's own token to this URL's host even if it is not the origin's host. Clients do so for services that
@@ -39,7 +39,7 @@ export interface DocumentResponse {
   readonly mediaType: string
   /** The header `X-Terraform-Get`, which says where the files of a module are. */
   readonly terraformGet: string | undefined
-  /** As another mirror states it for git. */
+  /** The error code that another mirror sends in a header of its git responses. */
   readonly errorCode?: string | undefined
   readonly body: Buffer
 }
@@ -49,21 +49,21 @@ export interface ArchiveRequest {
   readonly signal: AbortSignal
   readonly hops: readonly string[]
   readonly maxBytes: number
-  /** As for documents: send the origin's own token to this URL's host. */
+  /** Sends the origin's own token to this URL's host. See `UpstreamMetadataRequest.trusted`. */
   readonly trusted?: boolean
-  /** As for documents. */
+  /** Sent to this URL's host instead of its configured credentials. */
   readonly login?: BasicLogin | undefined
 }
 
 /**
- * Talks to one origin and to the hosts that its documents point to, under that origin's rules: guarded connections,
- * proxy, extra CAs, time and byte limits, retries with back-off, credentials that never cross hosts.
+ * The HTTP client for one origin and the hosts that its metadata points to. It applies that origin's rules: address
+ * guard, proxy, extra CAs, time and size limits, retries with backoff, and credentials that never cross hosts.
  */
 export interface OriginClient {
   /**
-   * Fetches a small document. Returns responses of every status except those that mean an outage or a rate limit (408,
-   * 429, 5xx, and a 403 that states a rate limit): these are retried and finally thrown. A rate limit is waited for if it
-   * ends within seconds.
+   * Fetches a small response into memory. Returns every status except those for an outage or a rate limit (408, 429,
+   * 5xx, and a 403 with rate limit headers), which are retried and finally thrown. Waits out a rate limit that ends
+   * within seconds.
    * @throws MirrorError `UPSTREAM_UNREACHABLE`, `UPSTREAM_TLS`, `UPSTREAM_TIMEOUT`, `UPSTREAM_STATUS` (5xx, 408),
    *   `UPSTREAM_RATE_LIMITED`, `UPSTREAM_TOO_LARGE`, `UPSTREAM_REFUSED`, `UPSTREAM_INVALID` (broken encoding, bad
    *   redirect), `OVERLOADED`
@@ -71,10 +71,10 @@ export interface OriginClient {
   fetchDocument(request: DocumentRequest): Promise<DocumentResponse>
 
   /**
-   * Opens an archive: resolves after the headers of a 200 have arrived. If the body breaks off, stalls or is slower
-   * than the minimum, it is resumed by Range if the upstream supports that, else restarted; the number of attempts is
-   * limited. A rate limit is waited for if it ends within minutes.
-   * @throws MirrorError as above, `UPSTREAM_STATUS` for every status but 200; also while iterating
+   * Opens an archive, and resolves when the headers of a 200 have arrived. A download that is interrupted, stalled or
+   * too slow is resumed with `Range` if the upstream supports that, and restarted otherwise. Attempts are limited.
+   * Waits out a rate limit that ends within minutes.
+   * @throws the same errors as `fetchMetadata`, also while iterating, and `UPSTREAM_STATUS` for any status but 200
    */
   openArchive(request: ArchiveRequest): Promise<ArchiveStream>
 

@@ -12,8 +12,8 @@ const MAX_STRING_BYTES = 4_096
 const LETTER_U = 0x75
 
 /**
- * Shortens JSON while it arrives: objects and lists below `maxDepth` become empty, and very long strings are cut. Valid JSON
- * stays valid. What is left out is not validated.
+ * Reduces streaming JSON to an outline: objects and arrays below `maxDepth` become empty, and very long strings are
+ * truncated. Valid JSON stays valid. The omitted parts are not validated.
  */
 export class JsonOutline {
   readonly #maxDepth: number
@@ -25,7 +25,7 @@ export class JsonOutline {
     this.#maxDepth = maxDepth
   }
 
-  /** The bytes to keep of the next chunk. */
+  /** Returns the bytes of the next chunk that are kept. */
   filter(chunk: Uint8Array): Buffer {
     const maxDepth = this.#maxDepth
     if (this.#scratch.length < chunk.length) this.#scratch = Buffer.allocUnsafeSlow(chunk.length)

@@ -47,8 +47,9 @@ function repairHeads(socket: Socket): void {
 }
 
 /**
- * Accepts bare LF, folded lines and a repeated equal `Content-Length`, and drops fields whose name contains a space. If a
- * response has both `Content-Length` and `Transfer-Encoding`, the chunks count and the connection is not reused (RFC 9112, 6.3).
+ * Accepts bare LF, folded lines and duplicate equal `Content-Length` headers, and drops fields whose name contains a
+ * space. With both `Content-Length` and `Transfer-Encoding`, chunked encoding wins and the connection is not reused
+ * (RFC 9112, 6.3).
  */
 function repairHead(head: string): string {
   const [status, ...lines] = head

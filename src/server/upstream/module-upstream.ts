@@ -13,8 +13,8 @@ export type {
 } from '../../terraform/module-archive/module-tree.ts'
 
 /**
- * Where modules come from: the registry says where the files of a version are, and they are fetched from there. Only if
- * the registry itself says that something does not exist, the error is one that `isNotFound` recognizes.
+ * A source of modules. The registry says where a version's files are, and they are fetched from there. An error counts
+ * as "not found" only if the registry itself says that something does not exist.
  */
 export interface ModuleUpstream {
   /**
@@ -24,13 +24,13 @@ export interface ModuleUpstream {
   versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions>
 
   /**
-   * What the registry tells people about a version, such as its date. Installing needs none of it.
-   * @throws MirrorError `VERSION_NOT_FOUND`, also if the registry has no such documents; `NO_MODULE_SERVICE`, `UPSTREAM_*`
+   * Descriptive details of a version, such as its date. Installation needs none of them.
+   * @throws MirrorError `VERSION_NOT_FOUND` (also if the registry serves no details), `NO_MODULE_SERVICE`, `UPSTREAM_*`
    */
   details(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject>
 
   /**
-   * Where the files of a version are, in the spelling that the registry lists.
+   * Where the files of a version are. `spelling` is the version as the registry lists it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `NO_MODULE_SERVICE`, `MODULE_SOURCE_REFUSED`, `UPSTREAM_*`
    */
   locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation>

@@ -2,16 +2,15 @@ import type { LookupAddress } from 'node:dns'
 import { lookup } from 'node:dns/promises'
 import type { LookupFunction } from 'node:net'
 
-/** The longest time for which a failure is remembered. */
+/** The longest time for which a failure is cached. */
 const MAX_FAILURE_MS = 10_000
 
 /** The addresses of a host. */
 export type NameLookup = (hostname: string) => Promise<LookupAddress[]>
 
 /**
- * Shares look-ups: all callers that wait for the same name wait for one of them. A name that no one resolves occupies a
- * thread of the process for many seconds, and other names wait for a free thread. So a failure is remembered for as long
- * as it took.
+ * Lets concurrent callers share one lookup for each name. A lookup that gets no response occupies a thread for many
+ * seconds, while other names wait for a free thread. So a failure is cached for as long as it took.
  */
 export function shareLookups(find: NameLookup, now: () => number = () => performance.now()): NameLookup {
   const running = new Map<string, Promise<LookupAddress[]>>()

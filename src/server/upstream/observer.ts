@@ -8,6 +8,6 @@ export interface UpstreamObserver {
   answered(host: string, status: number | 'error', durationMs: number): void
   /** Bytes of a body as received, before decoding. */
   received(host: string, bytes: number): void
-  /** An attempt failed and will be repeated. */
+  /** An attempt failed and will be retried. */
   retried(host: string, reason: RetryReason): void
 }

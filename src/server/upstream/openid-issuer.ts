@@ -8,7 +8,7 @@ import type { DocumentRequest, OriginClient } from './http-client.ts'
 
 const MAX_BYTES = 1_000_000
 
-/** A JSON Web Key Set with at least one usable key. Parsing drops the other entries, and brings the keys into standard form. */
+/** A JSON Web Key Set with at least one usable key. Parsing drops other entries, and normalizes the keys. */
 export const KeySet = z.object({
   keys: z
     .array(z.unknown())
@@ -22,7 +22,10 @@ export function parseJsonAs<T>(schema: z.ZodType<T>, text: string): T | undefine
   return schema.safeParse(parseJson(text)).data
 }
 
-/** Fetches the public keys of an issuer from `keysUrl`, or else by OpenID Connect discovery. @throws MirrorError `UPSTREAM_*` */
+/**
+ * Fetches an issuer's public keys from `keysUrl`, or else by OpenID Connect discovery.
+ * @throws MirrorError `UPSTREAM_*`
+ */
 export async function fetchIssuerKeys(
   { issuer, keysUrl }: { readonly issuer: string; readonly keysUrl?: string },
   client: OriginClient,
@@ -39,7 +42,10 @@ export async function fetchIssuerKeys(
   return await fetchJson(discovery.jwks_uri, KeySet, 'a JSON Web Key Set')
 }
 
-/** Fetches the URLs at which people sign in, with the rest of the OpenID configuration. @throws MirrorError `UPSTREAM_*` */
+/**
+ * Fetches the sign-in URLs, with the rest of the OpenID configuration.
+ * @throws MirrorError `UPSTREAM_*`
+ */
 export function fetchLoginEndpoints(
   issuer: string,
   client: OriginClient,
@@ -49,7 +55,10 @@ export function fetchLoginEndpoints(
   return createJsonFetcher(client, signal)(url, LoginEndpoints.loose(), 'an OpenID configuration with https endpoints')
 }
 
-/** Sends a form once, and follows no redirect. Returns the response as `fetch` would. @throws MirrorError `UPSTREAM_*` */
+/**
+ * Posts a form, without retries or redirects. Returns the response as `fetch` would.
+ * @throws MirrorError `UPSTREAM_*`
+ */
 export async function postToIssuer(
   request: Pick<DocumentRequest, 'url' | 'form' | 'login' | 'signal'>,
   client: OriginClient,
@@ -65,7 +74,7 @@ export async function postToIssuer(
 function createJsonFetcher(client: OriginClient, signal: AbortSignal) {
   return async <T>(url: string, schema: z.ZodType<T>, what: string): Promise<T> => {
     const accept = 'application/json, application/jwk-set+json'
-    // A Kubernetes API server names its keys by its IP address, and wants the token there too.
+    // A Kubernetes API server puts its IP address in the URL of its keys, and requires the token there too.
     const response = await client.fetchDocument({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
     const fields = { host: response.url.host, upstreamUrl: redactUrl(response.url) }
     if (response.status !== 200) {

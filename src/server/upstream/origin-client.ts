@@ -27,7 +27,7 @@ export interface OriginClientOptions {
    * and bypasses the proxy. Applies to this host only.
    */
   readonly address?: { readonly host: string; readonly port: number }
-  /** Bearer token of the origin. Goes to `hostname` and to what `DocumentRequest.trusted` names. */
+  /** The origin's bearer token. It is sent to `hostname`, and with requests that set `trusted`. */
   readonly token?: Reloadable<string>
   readonly allowHttp: boolean
   /** Permits private, loopback, unique-local and CGNAT addresses; link-local and metadata addresses never. */
@@ -50,13 +50,13 @@ export interface OriginClientOptions {
   readonly instanceId: string
   /** DNS, connect and TLS handshake. */
   readonly connectTimeoutMs: number
-  /** How long an upstream may be silent, and the window of `minBytesPerSecond`. */
+  /** How long an upstream may send nothing. Also the window for `minBytesPerSecond`. */
   readonly idleTimeoutMs: number
   /** Archives only. */
   readonly minBytesPerSecond: number
-  /** Repetitions after the first attempt. */
+  /** Retries after the first attempt. */
   readonly retries: number
-  /** Connections to each host, counted separately for documents and archives. */
+  /** Connections to each host, counted separately for metadata and archives. */
   readonly concurrency: number
   readonly observer: UpstreamObserver
   readonly log: Log
@@ -65,7 +65,7 @@ export interface OriginClientOptions {
 }
 
 /** Most of these wait for a connection. Requests outlive their clients, so the limit on clients does not bound them. */
-const maxPendingDocuments = 2_000
+const maxPendingRequests = 2_000
 const defaultMaxRedirects = 10
 
 /**
@@ -87,8 +87,8 @@ class GuardedOriginClient implements OriginClient {
   constructor(options: OriginClientOptions) {
     this.#options = options
     this.#rules = createRules(options)
-    const name = `pending requests to ${options.hostname} (${maxPendingDocuments})`
-    this.#pending = new Budget({ name, total: maxPendingDocuments, maxWaitMs: 0, maxWaiting: 0 })
+    const name = `pending requests to ${options.hostname} (${maxPendingRequests})`
+    this.#pending = new Budget({ name, total: maxPendingRequests, maxWaitMs: 0, maxWaiting: 0 })
     this.#dispatcherOptions = {
       ...options,
       address: options.address,

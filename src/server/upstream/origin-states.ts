@@ -57,12 +57,12 @@ export class OriginStates {
     }
   }
 
-  /** The watch for requests to a host. Hosts that belong to no configured origin are not recorded. */
+  /** The recorder for requests to a host. Hosts that belong to no configured origin are not recorded. */
   watch(hostname: string): OriginWatch {
     return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
   }
 
-  /** A request failed; until `untilMs`, cached documents are served without querying the host. */
+  /** Records that a request failed, and that cached metadata is served without querying the host until `untilMs`. */
   postpone(hostname: string, untilMs: number): void {
     this.#find(hostname)?.postpone(untilMs)
   }
@@ -101,7 +101,7 @@ export class OriginStates {
 class OriginRecord implements OriginWatch {
   readonly #now: () => number
   #health: 'unknown' | 'well' | 'failing' = 'unknown'
-  #lastAnswerAt: number | undefined
+  #lastResponseAt: number | undefined
   #lastError: OriginState['lastError'] = null
   #limitedUntil = 0
   #postponedUntil = 0
@@ -112,7 +112,7 @@ class OriginRecord implements OriginWatch {
 
   answered(): void {
     this.#health = 'well'
-    this.#lastAnswerAt = this.#now()
+    this.#lastResponseAt = this.#now()
     this.#postponedUntil = 0
   }
 
@@ -124,7 +124,7 @@ class OriginRecord implements OriginWatch {
     }
     const at = this.#now()
     this.#health = 'failing'
-    this.#lastError = { at: textOf(at), error: error.message, code: error.code }
+    this.#lastError = { at: toIsoTime(at), error: error.message, code: error.code }
     if (error.is('UPSTREAM_RATE_LIMITED')) this.#limitedUntil = at + error.fields.retryAfterMs
   }
 
@@ -139,9 +139,9 @@ class OriginRecord implements OriginWatch {
     const retryAt = limited ? this.#limitedUntil : this.#health === 'failing' ? this.#postponedUntil : 0
     return {
       health: limited ? 'backingOff' : this.#health,
-      lastAnswerAt: this.#lastAnswerAt === undefined ? null : textOf(this.#lastAnswerAt),
+      lastAnswerAt: this.#lastResponseAt === undefined ? null : toIsoTime(this.#lastResponseAt),
       lastError: this.#lastError,
-      retryAt: now < retryAt ? textOf(retryAt) : null,
+      retryAt: now < retryAt ? toIsoTime(retryAt) : null,
     }
   }
 }
@@ -151,7 +151,7 @@ function isFailureOfOrigin(code: ErrorCode): boolean {
   return code.startsWith('UPSTREAM_') || code === 'MIRROR_LOOP' || code === 'PARENT_DENIED'
 }
 
-function textOf(ms: number): string {
+function toIsoTime(ms: number): string {
   return new Date(ms).toISOString()
 }
 

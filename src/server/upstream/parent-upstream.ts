@@ -5,7 +5,10 @@ export interface Parent {
   readonly host: string
   /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
   get(path: string, request: UpstreamRequest): Promise<Buffer>
-  /** As `get`, to learn why something is missing. Resolves during an outage too. @throws MirrorError that `isFromParent` */
+  /**
+   * Like `get`, but only to learn why something is missing. Resolves during an outage too.
+   * @throws only a MirrorError that the parent itself sent
+   */
   assertHas(path: string, request: UpstreamRequest): Promise<void>
   /** Call it before git connects to the parent. */
   refreshToken(): Promise<void>

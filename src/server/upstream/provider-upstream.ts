@@ -11,8 +11,8 @@ export interface UpstreamRequest {
   /** Instances of Terramirror that this request has already passed, nearest last. */
   readonly hops: readonly string[]
   /**
-   * For lists and details that the caller goes on to process: takes their share of the total for parsed documents. The caller
-   * disposes of it when the result is stored.
+   * Receives the memory reservation for a version list or details that the caller will parse. The caller disposes of it
+   * once the result is stored.
    */
   readonly memory?: DisposableStack | undefined
 }
@@ -26,11 +26,11 @@ export interface ReleaseQuery {
   readonly platforms: readonly Platform[]
   /** Also request, in a second round, the platforms that SHA256SUMS names beyond `platforms`. */
   readonly extend: boolean
-  /** Files of this release that the caller has already. They take the place of those that a document names. */
+  /** Files of this release that the caller already has. They are used instead of those that the metadata links to. */
   readonly stored?: { readonly sums: Uint8Array | undefined; readonly signature: Uint8Array | undefined } | undefined
   /**
-   * From when this fires, one platform with its checksums is enough: those without a response are then reported as `failed`
-   * (`UPSTREAM_TIMEOUT`).
+   * Once this fires, one platform with its checksums is enough. Platforms without a response are then reported as
+   * `failed` (`UPSTREAM_TIMEOUT`).
    */
   readonly patience: AbortSignal
 }
@@ -43,7 +43,7 @@ export type ArchivePiece = { readonly kind: 'bytes'; readonly bytes: Buffer } | 
 
 /** An archive that is being received. Leaving the loop early closes the connection. Can be read once. */
 export interface ArchiveStream extends AsyncIterable<ArchivePiece> {
-  /** Length of the decoded archive in bytes, if the upstream stated it. */
+  /** Length of the decoded archive in bytes, if the upstream declared it. */
   readonly size: number | undefined
 }
 
@@ -52,8 +52,8 @@ export type WantedArchive = Pick<PublishedPlatform, 'archiveUrl'> &
   Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
 
 /**
- * Where providers come from. Responses are claims; nothing is verified here. Only if the upstream itself says that
- * something does not exist, the error is one that `isNotFound` recognizes.
+ * A source of providers. Nothing is verified here. An error counts as "not found" only if the upstream itself says that
+ * something does not exist.
  */
 export interface ProviderUpstream {
   /**
@@ -63,15 +63,15 @@ export interface ProviderUpstream {
   versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions>
 
   /**
-   * What the upstream tells people and tools about one version: description, source, publication time. `spelling` is the
-   * version as the upstream lists it. Not every registry has this.
+   * Descriptive details of one version: description, source and publication time. Not every registry has them.
+   * `spelling` is the version as the upstream lists it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
   details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject>
 
   /**
-   * What the upstream says about the requested platforms of one version, with SHA256SUMS and signature. The claim
-   * includes failures of single platforms and of the checksums; only a failure of everything (discovery) is thrown.
+   * The unverified metadata of the requested platforms of one version, with SHA256SUMS and its signature. Failures of
+   * single platforms and of the checksums are part of the result. Only a total failure (discovery) is thrown.
    * @throws MirrorError `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
   release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim>

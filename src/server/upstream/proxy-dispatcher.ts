@@ -40,7 +40,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
     // Limits the wait for a proxy that never responds to a CONNECT.
     clientFactory: (origin, poolOptions) => {
       const { connect } = poolOptions as { connect: buildConnector.connector }
-      return new Pool(origin, { connect: namingProxy(proxy.url, connect), headersTimeout: timeoutMs })
+      return new Pool(origin, { connect: withProxyInErrors(proxy.url, connect), headersTimeout: timeoutMs })
     },
     factory: (origin, poolOptions) => {
       const connect = withLenientResponses((poolOptions as { connect: buildConnector.connector }).connect)
@@ -64,8 +64,8 @@ export function createSocksDispatcher(url: URL, options: ProxyDispatcherOptions<
   return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientResponses(connect) })
 }
 
-/** `connect`, which leads to a proxy: where it leads nowhere, the error says which proxy that is and who names it. */
-function namingProxy({ host }: URL, connect: buildConnector.connector): buildConnector.connector {
+/** Wraps a proxy's connector, so that a connection error names the proxy and the settings that select it. */
+function withProxyInErrors({ host }: URL, connect: buildConnector.connector): buildConnector.connector {
   return (target, callback) =>
     connect(target, (...[error, socket]: [Error, null] | [null, Socket]) => {
       if (error === null) return callback(null, socket)

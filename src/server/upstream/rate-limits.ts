@@ -17,10 +17,7 @@ interface Pause {
   readonly status: number
 }
 
-/**
- * Remembers which hosts limit our requests, so that none is sent before the limit ends: more requests would only
- * prolong it.
- */
+/** Tracks which hosts are rate limiting us. No request is sent before a limit ends, because that would prolong it. */
 export class RateLimits {
   readonly #pauses = new Map<Authority, Pause>()
   readonly #now: () => number
@@ -32,7 +29,8 @@ export class RateLimits {
   /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
   assertOpen(url: URL): void {
     const pause = this.#pauses.get(authorityOf(url))
-    if (pause !== undefined && this.#isRunning(pause)) throw limited(url, pause.status, pause.untilMs - this.#now())
+    if (pause !== undefined && this.#isActive(pause))
+      throw rateLimitedFailure(url, pause.status, pause.untilMs - this.#now())
   }
 
   /**
@@ -43,8 +41,8 @@ export class RateLimits {
     const { status, url } = response
     const authority = authorityOf(url)
     const previous = this.#pauses.get(authority)
-    const isPaused = previous !== undefined && this.#isRunning(previous)
-    if (!isLimit(response)) {
+    const isPaused = previous !== undefined && this.#isActive(previous)
+    if (!isRateLimitResponse(response)) {
       if (!isPaused) this.#pauses.delete(authority)
       return
     }
@@ -52,23 +50,23 @@ export class RateLimits {
   }
 
   /**
-   * Records a limit of the URL's host. Returns the error with which the request fails. `statedMs` is how long the limit
+   * Records a rate limit of the URL's host, and returns the error for the request. `declaredMs` is how long the limit
    * lasts according to the host.
    */
-  add(url: URL, status: number, statedMs?: number): AttemptFailed {
+  add(url: URL, status: number, declaredMs?: number): AttemptFailed {
     const authority = authorityOf(url)
     const previous = this.#pauses.get(authority)
     // Requests that were sent at the same time are limited together. That is one limit, not several.
-    if (statedMs === undefined && previous !== undefined && this.#isRunning(previous))
-      return limited(url, previous.status, previous.untilMs - this.#now())
-    const pauseMs = statedMs ?? this.#guessPauseMs(previous)
+    if (declaredMs === undefined && previous !== undefined && this.#isActive(previous))
+      return rateLimitedFailure(url, previous.status, previous.untilMs - this.#now())
+    const pauseMs = declaredMs ?? this.#guessPauseMs(previous)
     const sinceMs = this.#now()
     this.#pauses.set(authority, { sinceMs, untilMs: sinceMs + pauseMs, status })
-    return limited(url, status, pauseMs)
+    return rateLimitedFailure(url, status, pauseMs)
   }
 
   /** After the clock was set back, a limit of minutes must not last for hours. */
-  #isRunning({ sinceMs, untilMs }: Pause): boolean {
+  #isActive({ sinceMs, untilMs }: Pause): boolean {
     const now = this.#now()
     return sinceMs <= now && now < untilMs
   }
@@ -90,16 +88,16 @@ export class RateLimits {
   }
 }
 
-function isLimit(response: OriginResponse): boolean {
+function isRateLimitResponse(response: OriginResponse): boolean {
   if (response.status === 429) return true
   if (response.status !== 403) return false
   return findHeader(response, 'retry-after') !== undefined || findHeader(response, 'x-ratelimit-remaining') === '0'
 }
 
-function limited(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
-  const place = placeOf(url)
+function rateLimitedFailure(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
+  const fields = placeOf(url)
   const seconds = Math.ceil(retryAfterMs / 1_000)
-  const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${place.upstreamUrl}); the next request is sent in ${seconds} s`
-  const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...place, upstreamStatus, retryAfterMs })
+  const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${fields.upstreamUrl}); the next request is sent in ${seconds} s`
+  const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...fields, upstreamStatus, retryAfterMs })
   return new AttemptFailed(failure, 'rate-limit', retryAfterMs)
 }

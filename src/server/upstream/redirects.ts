@@ -38,9 +38,8 @@ export interface RedirectedRequest {
 }
 
 /**
- * Sends a request, follows redirects and returns the final response. The rules of the origin apply to every redirect, and
- * each host gets only its own credentials.
- * @throws MirrorError, or AttemptFailed where another attempt makes sense
+ * Returns the final response. The origin's rules apply to every redirect, and each host gets only its own credentials.
+ * @throws MirrorError, or AttemptFailed if a retry may succeed
  */
 export async function openResponse(rules: OriginRules, request: RedirectedRequest): Promise<OriginResponse> {
   const visited = new Set<string>()
@@ -74,8 +73,8 @@ function findAuthorization(
 }
 
 /**
- * Clients send no token for archives and checksums, and object stores reject one, above all beside a presigned URL. Yet some
- * registries need it there. So the likelier form is sent first, and the other one if the response calls for it.
+ * Clients send no token for archives and checksums, and object stores reject one, especially with a presigned URL. Yet
+ * some registries require it there. So the likelier variant is sent first, and the other if the response calls for it.
  */
 async function send(
   rules: OriginRules,
@@ -119,7 +118,7 @@ async function sendOnce(
       },
       signal,
       headersTimeout: headersTimeoutMs,
-      // readBody has its own limit, which does not count the time of a slow reader.
+      // `readDecodedBody` has its own timeout, which does not count the time of a slow reader.
       bodyTimeout: 0,
     })
     rules.observer.answered(url.host, statusCode, performance.now() - started)

@@ -7,7 +7,7 @@ import type { HttpEnv } from './exchange.ts'
 const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{1,5})?$/i
 
 /**
- * The base URL under which clients reach this mirror; ends with `/`. It is `publicUrl`, or else the scheme and `Host` of
+ * The base URL at which clients reach this mirror, ending with `/`. It is `publicUrl`, or else the scheme and `Host` of
  * this request. An invalid `Host` becomes `localhost`.
  */
 export function baseUrlOf({ env }: { env: HttpEnv['Bindings'] }, publicUrl: string | undefined): URL {
@@ -15,13 +15,13 @@ export function baseUrlOf({ env }: { env: HttpEnv['Bindings'] }, publicUrl: stri
   const { headers, socket } = env.incoming
   const scheme = (socket as TLSSocket).encrypted ? 'https' : 'http'
   const host = headers.host ?? ''
-  const asked = HOST.test(host) ? URL.parse(`${scheme}://${host}/`) : null
-  return asked ?? new URL(`${scheme}://localhost:${socket.localPort}/`)
+  const requested = HOST.test(host) ? URL.parse(`${scheme}://${host}/`) : null
+  return requested ?? new URL(`${scheme}://localhost:${socket.localPort}/`)
 }
 
 /**
- * `publicUrl`, if this request came to that very name. Only then are absolute URLs right for the client: one mirror often has
- * several names, and not every client can reach all of them.
+ * `publicUrl`, if this request was sent to that host. Only then are absolute URLs safe: a mirror often has several
+ * names, and not every client can reach all of them.
  */
 export function publicBaseOf({ env }: Context<HttpEnv>, publicUrl: string | undefined): URL | undefined {
   if (publicUrl === undefined || env.incoming.headers[RELATIVE_LINKS_HEADER] !== undefined) return undefined
@@ -29,7 +29,9 @@ export function publicBaseOf({ env }: Context<HttpEnv>, publicUrl: string | unde
   return URL.parse(`${base.protocol}//${env.incoming.headers.host}`)?.host === base.host ? base : undefined
 }
 
-/** Makes a link of the requested document absolute where `publicBaseOf` allows it. Many tools resolve no relative URLs. */
+/**
+ * Makes a link in a response absolute if `findMatchingPublicUrl` allows it. Many tools cannot resolve relative URLs.
+ */
 export function completeLink(context: Context<HttpEnv>, publicUrl: string | undefined, link: string): string {
   const base = publicBaseOf(context, publicUrl)
   const [path = ''] = (context.env.incoming.url ?? '').split('?', 1)

@@ -6,12 +6,12 @@ export interface ByteRange {
   readonly end: number
 }
 
-/** Of the flags in the parser's `code`: the header does not follow the grammar. */
+/** The flag in the parser's `code` for a header that does not follow the grammar. */
 const MALFORMED = 1
 
 /**
- * Reads a `Range` header against a size (RFC 9110, section 14.2). Undefined: serve the whole body (no header, another
- * unit, several ranges, nonsense). `unsatisfiable`: respond with 416.
+ * Parses a `Range` header (RFC 9110, section 14.2). Returns undefined if the whole body should be served: no header,
+ * another unit, several ranges or invalid syntax. `unsatisfiable` calls for a 416.
  */
 export function parseByteRange(header: string | undefined, size: number): ByteRange | 'unsatisfiable' | undefined {
   if (header === undefined || header.length > 100) return undefined

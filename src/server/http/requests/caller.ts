@@ -4,8 +4,8 @@ import type { View } from '../../mirror/view.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
 
 /**
- * What the caller of a request may see. Routes for files name the `scope` that a link to them is signed for; no other route
- * can be reached by a link.
+ * What the caller of a request may see. File routes pass the `scope` that their links are signed for. A signed link
+ * cannot reach any other route.
  * @throws MirrorError `LINK_INVALID`
  */
 export function viewOf({ env }: Context<HttpEnv>, scope?: string): View {
@@ -15,14 +15,14 @@ export function viewOf({ env }: Context<HttpEnv>, scope?: string): View {
   return caller.view
 }
 
-/** The signature for the links of a document to the files of `scope`. Undefined if the caller is anonymous. */
+/** Signs the links in a response to the files of `scope`. Undefined if the caller is anonymous. */
 export function signLink({ env }: Context<HttpEnv>, scope: string): SignedLink | undefined {
   return exchangeOf(env.incoming).caller?.signLink?.(scope)
 }
 
 /**
- * `Cache-Control` for a response. With `auth` it is private, or a shared proxy would hand it to anyone. Lock files record
- * hashes of the very bytes, so no proxy may recompress them.
+ * With `auth`, responses are private, or a shared proxy would serve them to anyone. Lock files record hashes of the
+ * exact bytes, so no proxy may recompress them.
  */
 export function cacheControl({ env }: Context<HttpEnv>, kind: 'document' | 'file'): string {
   const isPrivate = exchangeOf(env.incoming).auth !== undefined

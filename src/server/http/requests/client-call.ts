@@ -8,10 +8,13 @@ import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
 import type { Call } from '../../mirror/call.ts'
 import type { HttpEnv } from './exchange.ts'
 
-/** Clients have no time limit for the archive of a module. This is as long as fetching one may take. */
-const ARCHIVE_WITHIN_MS = 15 * 60_000
+/** Clients have no timeout for a module archive, so this is the longest that fetching one may take. */
+const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
 
-/** The terms of a client's request. @throws MirrorError `MIRROR_LOOP` if the request has passed this mirror before */
+/**
+ * The deadline and hops of a client's request.
+ * @throws MirrorError `MIRROR_LOOP` if the request has passed through this mirror before
+ */
 export function callOf(context: Context<HttpEnv>, instanceId: string): Call {
   const hops = parseHops(context.req.header(HOPS_HEADER))
   const isProbe = context.req.header(PROBE_HEADER) !== undefined
@@ -23,12 +26,12 @@ export function callOf(context: Context<HttpEnv>, instanceId: string): Call {
   )
 }
 
-/** As `callOf`, for the archive of a module. */
+/** Like `createClientRequestContext`, with the longer deadline for a module archive. */
 export function archiveCallOf(context: Context<HttpEnv>, instanceId: string): Call {
-  return { ...callOf(context, instanceId), deadline: createDeadline(ARCHIVE_WITHIN_MS) }
+  return { ...callOf(context, instanceId), deadline: createDeadline(MODULE_ARCHIVE_TIMEOUT_MS) }
 }
 
-/** Waits for something that may take minutes. Meanwhile the connection is not closed for its silence. */
+/** Runs work that may take minutes, with the connection's idle timeout disabled. */
 export async function waitInSilence<T>({ socket }: IncomingMessage, work: () => Promise<T>): Promise<T> {
   const limitMs = socket.timeout ?? 0
   socket.setTimeout(0)

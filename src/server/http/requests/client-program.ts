@@ -1,9 +1,9 @@
-/*
- * Which program a request comes from, by its `User-Agent`. Only responses that are right for every client may depend on it:
- * anyone can send any.
+/**
+ * Detects the client program from its `User-Agent`. Anyone can forge that header, so it may only choose between
+ * responses that are correct for every client.
  */
 
-/** True for OpenTofu, which repeats archive requests after any 5xx, and then shows no status. */
+/** True for OpenTofu, which retries archive requests after any 5xx, and then shows no status. */
 export function isOpenTofu(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('OpenTofu/') === true
 }

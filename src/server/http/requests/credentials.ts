@@ -3,16 +3,16 @@ import { parse } from 'hono/utils/cookie'
 import { REQUIRE_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import type { Credentials } from '../../access/gate.ts'
 
-/** Has the session of a browser that signed in to the catalog. */
+/** Holds the session of a browser that signed in to the catalog. */
 export const SESSION_COOKIE = 'terramirror-session'
 
-/** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
+/** Matches only before protocol paths, so that a reverse proxy that forwards `/t/` exposes nothing else. */
 const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers(?:-uncompressed)?|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
 /** No host, name or version begins with `~`. Git repositories may, but they have no links. */
 const LINK = /^(\/(?:providers(?:-uncompressed)?|v1)\/[^?~]*\/)(~[^/?]*)\//
 
 /**
- * Reads the credentials of a request, and removes those in its path from `incoming.url`. From here on, no route, message or
+ * Reads the credentials of a request, and removes any in its path from `incoming.url`, so that no route, message or
  * cache key can contain them.
  */
 export function takeCredentials(incoming: IncomingMessage): Credentials {
@@ -21,7 +21,7 @@ export function takeCredentials(incoming: IncomingMessage): Credentials {
   const rest = url.slice(prefix.length)
   const [upToLink = '', before = '', link] = (rest.includes('/~') && LINK.exec(rest)) || []
   incoming.url = before + rest.slice(upToLink.length)
-  // Other sites can make a browser send its cookies, so a session changes nothing.
+  // Other sites can make a browser send its cookies, so a session is valid only for GET and HEAD.
   const session =
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
       ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
@@ -35,7 +35,7 @@ export function mayHaveCredentials(url: string): boolean {
   return url.startsWith('/t/') || url.includes('/~')
 }
 
-/** In Basic, the token is the password and the user name is free. Without a password, it is the user name. */
+/** With Basic, the token is the password and the user name is ignored. Without a password, it is the user name. */
 function readToken(authorization: string | undefined): string | undefined {
   if (authorization === undefined) return undefined
   const space = authorization.indexOf(' ')

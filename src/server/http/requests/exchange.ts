@@ -9,10 +9,10 @@ import { nextRequestId } from './request-id.ts'
 
 /** What is known about a request while it is handled. It becomes one log line and one count in the metrics. */
 export interface Exchange {
-  /** The request id, as it stands in the response and in the log. */
+  /** The request id, as it appears in the response and in the log. */
   readonly id: string
   readonly startedAt: number
-  /** Address of the client, or of a proxy that is not trusted to name it. */
+  /** The client's address, or that of a proxy that is not trusted to report it. */
   readonly client: string | undefined
   /** Undefined on paths that are open to everyone, and at the admin listener. */
   caller?: Caller | undefined
@@ -24,7 +24,7 @@ export interface Exchange {
   readonly fields: Record<string, string>
   /** Bytes sent of an archive's body; other bodies are counted by their length. */
   sentBytes: number
-  /** The client repeats this request after any 5xx, and does not show the last response. */
+  /** The client retries this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
   outcome?: CacheOutcome
   /** See `CacheResult.staleForMs`. */
@@ -39,7 +39,7 @@ export interface HttpEnv {
 
 const exchanges = new WeakMap<IncomingMessage, Exchange>()
 
-/** Starts the account of a request, and sets the header with its id. */
+/** Starts tracking a request, and sets its `X-Request-Id` header. */
 export function beginExchange(
   incoming: IncomingMessage,
   outgoing: ServerResponse,
@@ -52,15 +52,16 @@ export function beginExchange(
   return exchange
 }
 
-/** The account of a request that a route has begun to handle: it is logged and counted under the template of that route. */
+/** Records the route template under which the request is logged and counted, and returns the request's exchange. */
 export function accountForRoute<Env extends HttpEnv>(context: Context<Env>): Exchange {
   const exchange = exchangeOf((context.env as HttpBindings).incoming)
-  // A parameter with an expression is shown without it: `:version{[^/]+\\.json}` as `:version.json`, `:path{.+}` as `:path`.
+  // Drop a parameter's regular expression: `:version{[^/]+\\.json}` becomes `:version.json`, and `:path{.+}` becomes
+  // `:path`.
   exchange.route = routePath(context).replace(/\{.*?(?:\\(\.\w+))?\}/, '$1')
   return exchange
 }
 
-/** The account of a request that `beginExchange` has started. */
+/** The exchange that `beginHttpExchange` created for a request. */
 export function exchangeOf(incoming: IncomingMessage): Exchange {
   const exchange = exchanges.get(incoming)
   if (exchange === undefined) throw new Error('this request did not pass the request listener')

@@ -10,14 +10,14 @@ const MAX_BYTES = 16 * MIB
 /** Requests up to this size never wait: they take no more memory than their connections. */
 const SMALL_BYTES = 64 * 1024
 /** A client that stops in the middle of a large request would keep the others waiting. */
-const READ_MS = 60_000
+const READ_TIMEOUT_MS = 60_000
 
-/** A request in memory. Disposing returns its share of the total. */
+/** A request body in memory. Disposing it releases its share of the memory limit. */
 export interface GitRequestBody extends Disposable {
   readonly bytes: Buffer
 }
 
-/** Reads the bodies of git's requests, within a total for all of them. */
+/** Reads the bodies of git requests, within a shared memory limit. */
 export class GitRequestBodies {
   readonly #budget = new Budget({
     name: 'large git requests',
@@ -27,8 +27,8 @@ export class GitRequestBodies {
   })
 
   /**
-   * Large requests come compressed and without a length, so they wait, unread, until there is room for the largest size.
-   * After an error the rest is discarded, and the connection stays usable.
+   * Large requests arrive compressed and without a length, so they wait, unread, until there is room for the maximum
+   * size. After an error, the rest of the body is discarded and the connection stays usable.
    * @throws MirrorError `REQUEST_INVALID`, `OVERLOADED`
    */
   async read(incoming: IncomingMessage): Promise<GitRequestBody> {
@@ -43,22 +43,22 @@ export class GitRequestBodies {
     const limit = setTimeout(() => {
       const isMirrorBehind = incoming.complete || decoded.writableNeedDrain
       end(isMirrorBehind ? overloaded('large git requests') : new Error('the request arrives too slowly'))
-    }, READ_MS)
-    const pieces: Buffer[] = []
+    }, READ_TIMEOUT_MS)
+    const chunks: Buffer[] = []
     let length = 0
     let share: Share | undefined
     try {
-      for await (const piece of incoming.pipe(decoded)) {
-        length += piece.length
+      for await (const chunk of incoming.pipe(decoded)) {
+        length += chunk.length
         if (length > MAX_BYTES) throw tooLarge()
         if (length > SMALL_BYTES) share ??= await this.#budget.acquire(MAX_BYTES, ended.signal)
-        pieces.push(piece)
+        chunks.push(chunk)
       }
       share?.resize(length)
-      return { bytes: Buffer.concat(pieces.splice(0)), [Symbol.dispose]: () => share?.[Symbol.dispose]() }
+      return { bytes: Buffer.concat(chunks.splice(0)), [Symbol.dispose]: () => share?.[Symbol.dispose]() }
     } catch (error) {
       share?.[Symbol.dispose]()
-      pieces.length = 0
+      chunks.length = 0
       incoming.unpipe(decoded).resume()
       if (isMirrorError(error)) throw error
       throw new MirrorError('REQUEST_INVALID', 'the git request is incomplete or damaged', { problems: [] }, error)

@@ -1,9 +1,9 @@
 const MAX_LENGTH = 2_048
 
 /**
- * Why a request target is rejected: too long, control characters, backslashes, broken percent encoding, or dot segments,
- * plain or encoded. No real client sends any of these. Undefined for all others. Expects the raw target, before anything
- * normalizes it.
+ * Why a request target must be rejected: excessive length, control characters, backslashes, broken percent encoding, or
+ * dot segments (plain or encoded). No real client sends these. Returns undefined for a safe target. Expects the raw
+ * target, before any normalization.
  */
 export function findHostility(target: string): string | undefined {
   if (target.length > MAX_LENGTH) return `the URL is longer than ${MAX_LENGTH} characters`

@@ -15,10 +15,9 @@ export interface OwnOriginParts {
 }
 
 /**
- * The origin of a request whose path names none: the origin with the host name that the client requested, or else the default
- * origin. In doubt it is the named origin, because a private name must never resolve to a public item.
- *
- * The result depends on headers and on the connection, so responses that use it must stay out of `HotDocuments`.
+ * The origin for a request whose path does not name one: the origin with the requested host name, or else the default
+ * origin. If in doubt, the named origin wins, because a private name must never resolve to a public item. The result
+ * depends on headers and on the connection, so responses that use it must stay out of `HotResponseCache`.
  */
 export function findOwnOrigin(incoming: IncomingMessage, parts: OwnOriginParts): Hostname {
   const { defaultOrigin, publicUrl } = parts
@@ -27,22 +26,22 @@ export function findOwnOrigin(incoming: IncomingMessage, parts: OwnOriginParts):
   const isKnown = forwarded !== undefined || isDirect(incoming, parts)
   const hosts = [forwarded, incoming.headers.host, isKnown ? undefined : URL.parse(publicUrl ?? '')?.host]
   const origins = parts.origins()
-  return hosts.flatMap((host) => (host && findNamed(normalize(host), origins)) || [])[0] ?? defaultOrigin
+  return hosts.flatMap((host) => (host && findOriginByHost(normalize(host), origins)) || [])[0] ?? defaultOrigin
 }
 
-/** Proxies drop and replace ports, so an in-house origin also has its name on every other port. */
-function findNamed(host: string, origins: ReturnType<OwnOriginParts['origins']>): Hostname | undefined {
+/** Proxies drop and replace ports, so an in-house origin matches on any port. */
+function findOriginByHost(host: string, origins: ReturnType<OwnOriginParts['origins']>): Hostname | undefined {
   const keys = Object.keys(origins).filter((key) => !key.startsWith('*.')) as Hostname[]
   return (
     keys.find((key) => key === host) ??
-    keys.find((key) => origins[key]?.filesystem !== undefined && nameOf(key) === nameOf(host))
+    keys.find((key) => origins[key]?.filesystem !== undefined && stripPort(key) === stripPort(host))
   )
 }
 
-/** False if a proxy may have replaced `Host`. By default, nginx does that without adding a header, but it sends no SNI. */
+/** False if a proxy may have replaced `Host`. By default, nginx does so without adding a header, but sends no SNI. */
 function isDirect({ socket, headers }: IncomingMessage, { proxies }: OwnOriginParts): boolean {
   const { servername } = socket as TLSSocket
-  if (!servername || nameOf(normalize(servername)) !== nameOf(normalize(headers.host ?? ''))) return false
+  if (!servername || stripPort(normalize(servername)) !== stripPort(normalize(headers.host ?? ''))) return false
   return !proxies().has(socket.remoteAddress) && PROXY_HEADERS.every((name) => headers[name] === undefined)
 }
 
@@ -53,6 +52,6 @@ function normalize(host: string): string {
     .replace(/\.(?=:|$)/, '')
 }
 
-function nameOf(host: string): string {
+function stripPort(host: string): string {
   return splitHostname(host as Hostname).host
 }

@@ -20,14 +20,14 @@ export interface ProviderRouteParts {
   readonly delivery: Delivery
 }
 
-/*
- * What the path of a request names, by the parameters of its route. Each part is logged as soon as it is parsed, so only
- * valid parts are.
+/**
+ * These functions parse route parameters. Each part is added to the log fields after it is parsed, so only valid parts
+ * are logged.
  */
 
-/** The provider. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`; `ORIGIN_NOT_ALLOWED` for a program */
+/** @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, or `ORIGIN_NOT_ALLOWED` for a program */
 export function providerAddressOf(context: Context<HttpEnv>): ProviderAddress {
-  const { hostname = '', namespace = '', type = '' } = parametersOf(context)
+  const { hostname = '', namespace = '', type = '' } = getRouteParameters(context)
   const address = parseProviderAddress({ hostname, namespace, type })
   if (findProgramAt(address.hostname)) {
     const message = `${address.hostname} is not a provider registry; programs are served below /releases/`
@@ -38,27 +38,30 @@ export function providerAddressOf(context: Context<HttpEnv>): ProviderAddress {
 }
 
 /**
- * The release. On the route of a document, `:version` ends with `extension`, which is no part of the version; elsewhere
- * a version may itself end with `.json`.
- * @throws MirrorError as `providerAddressOf`
+ * On a metadata route, `:version` ends with `extension`, which is not part of the version. On other routes, a version
+ * may itself end with `.json`.
+ * @throws the same errors as `parseRequestedProvider`
  */
 export function releaseIdOf(context: Context<HttpEnv>, extension = ''): Pick<PackageId, 'address' | 'version'> {
   const address = providerAddressOf(context)
-  const { version: text = '' } = parametersOf(context)
+  const { version: text = '' } = getRouteParameters(context)
   const version = assertVersion(text.slice(0, text.length - extension.length))
   exchangeOf(context.env.incoming).fields.version = version
   return { address, version }
 }
 
-/** The package; its platform is `:platform` or `:os` and `:arch`. @throws MirrorError as `providerAddressOf` */
+/**
+ * The platform comes from `:platform`, or from `:os` and `:arch`.
+ * @throws the same errors as `parseRequestedProvider`
+ */
 export function packageIdOf(context: Context<HttpEnv>): PackageId {
   const release = releaseIdOf(context)
-  const { os, arch, platform: text = `${os}_${arch}` } = parametersOf(context)
+  const { os, arch, platform: text = `${os}_${arch}` } = getRouteParameters(context)
   const platform = parsePlatform(text)
   exchangeOf(context.env.incoming).fields.platform = formatPlatform(platform)
   return { ...release, platform }
 }
 
-function parametersOf(context: Context<HttpEnv>): Readonly<Record<string, string | undefined>> {
+function getRouteParameters(context: Context<HttpEnv>): Readonly<Record<string, string | undefined>> {
   return context.req.param()
 }

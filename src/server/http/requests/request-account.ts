@@ -13,7 +13,7 @@ export interface Ending {
   readonly complete: boolean
 }
 
-/** A response that is sent repeatedly. */
+/** Describes a cached response that is sent repeatedly. */
 export interface RepeatedResponse {
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
@@ -22,27 +22,30 @@ export interface RepeatedResponse {
   readonly bytes: number
 }
 
-/** Accounts for one GET that was served at once. */
+/** Logs and counts one GET that was served from a fast path. */
 export type Tally = (requestId: string, client: string | undefined) => void
 
-/** Is told about requests, for the history that operators see. Methods never throw. */
+/** Receives requests for the history that operators see. Methods never throw. */
 export interface RequestHistory {
   ended(exchange: Exchange, ending: Ending): void
-  /** What to call for each client that gets a repeated response, at least once between two readings of the metrics. */
+  /**
+   * Returns a callback for each client that gets a repeated response. It is called at least once between two readings
+   * of the metrics.
+   */
   repeated(response: RepeatedResponse): ((client: string | undefined) => void) | undefined
 }
 
-/** The most requests that are counted here before the metrics get them. */
-const MAX_UNCOUNTED = 1_000
+/** The maximum number of requests that are counted locally before they are flushed to the metrics. */
+const MAX_UNFLUSHED = 1_000
 
-/** Accounts for every request: one line in the log and one count in the metrics. */
+/** Records every request, with one line in the log and one count in the metrics. */
 export class RequestAccount {
   readonly #log: Log
   readonly #clients: Metrics['clients']
   readonly #access: Metrics['access']
   readonly #history: RequestHistory | undefined
-  /** Each passes its count on to the metrics. */
-  readonly #uncounted = new Set<() => void>()
+  /** Each function adds its local count to the metrics. */
+  readonly #pendingFlushes = new Set<() => void>()
 
   constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistory }) {
     this.#history = history
@@ -50,7 +53,7 @@ export class RequestAccount {
     this.#clients = metrics.clients
     this.#access = metrics.access
     metrics.onRead(() => {
-      for (const hand of this.#uncounted) hand()
+      for (const flush of this.#pendingFlushes) flush()
     })
   }
 
@@ -65,19 +68,28 @@ export class RequestAccount {
   }
 
   /**
-   * Accounts for a response that will be sent many times, with the same log line as `end`, but in a tenth of the CPU
-   * time: everything that does not change is prepared here.
+   * Prepares to record a response that will be sent many times. The log line is the same as that of `end`, but takes a
+   * tenth of the CPU time, because its constant parts are computed here.
    */
   repeated(response: RepeatedResponse): Tally {
     const { route, fields, status, outcome, bytes } = response
-    const known = JSON.stringify({ method: 'GET', route, ...fields, status, outcome, bytes, ms: 0, msg: 'request' })
+    const fixedFields = JSON.stringify({
+      method: 'GET',
+      route,
+      ...fields,
+      status,
+      outcome,
+      bytes,
+      ms: 0,
+      msg: 'request',
+    })
     const logged = this.#log.isLevelEnabled('info')
     const record = this.#history?.repeated(response)
     const recorded = new Set<string | undefined>()
     let count = 0
-    const hand = (): void => {
-      this.#uncounted.delete(hand)
-      // They take microseconds, so all belong to the first bucket of the histogram.
+    const flush = (): void => {
+      this.#pendingFlushes.delete(flush)
+      // These requests take microseconds, so they all belong in the first bucket of the histogram.
       this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
       count = 0
       recorded.clear()
@@ -88,13 +100,13 @@ export class RequestAccount {
         record(client)
       }
       count += 1
-      if (count === 1) this.#uncounted.add(hand)
-      else if (count === MAX_UNCOUNTED) hand()
+      if (count === 1) this.#pendingFlushes.add(flush)
+      else if (count === MAX_UNFLUSHED) flush()
       if (!logged) return
       const clientField = client === undefined ? '' : `"client":"${client}",`
       writeLine(
         this.#log,
-        `{"level":"info","time":"${isoTime()}","requestId":"${requestId}",${clientField}${known.slice(1)}\n`,
+        `{"level":"info","time":"${isoTime()}","requestId":"${requestId}",${clientField}${fixedFields.slice(1)}\n`,
       )
     }
   }
@@ -113,8 +125,8 @@ export function logRequest(log: Log, exchange: Exchange, { incoming, status, com
     client,
     method: incoming.method,
     route,
-    // Requests that match no route are logged without their path, which may contain a token. The user agent helps to find
-    // the client.
+    // Requests that match no route are logged without their path, which may contain a token. The user agent helps to
+    // identify the client.
     ...(route.startsWith('/') ? {} : { userAgent: incoming.headers['user-agent']?.slice(0, 120) }),
     ...fields,
     status,
@@ -124,11 +136,11 @@ export function logRequest(log: Log, exchange: Exchange, { incoming, status, com
     ...(complete ? {} : { aborted: true }),
     ...(error === undefined ? {} : { err: error }),
   }
-  log[levelOf(status, error)](line, 'request')
+  log[chooseLogLevel(status, error)](line, 'request')
 }
 
 /** Bugs are errors, failures and rejections are warnings, the rest is information. */
-function levelOf(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
+function chooseLogLevel(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
   if (error !== undefined && !isMirrorError(error)) return 'error'
   return status >= 400 || error !== undefined ? 'warn' : 'info'
 }

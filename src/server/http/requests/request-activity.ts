@@ -10,23 +10,24 @@ import type { Ending, RequestHistory } from './request-account.ts'
 
 type Fields = Readonly<Record<string, string>>
 
-/** What clients request for the version that they chose, even if they have its archive in a cache of their own. */
+/** The routes that clients request for the version that they chose, even if its archive is in their own cache. */
 const CHOSEN_VERSION = /\/:version(?:\.json|\/download\/:os\/:arch)$/
 const PROBE = PROBE_HEADER.toLowerCase()
 
 /**
- * Turns requests into the history that operators see. A fetch is the download of an archive, or the request for its location.
- * The download links of jobs with an OIDC token name only the identity, so any request for a version's metadata counts instead.
+ * Turns requests into the history that operators see. A fetch is an archive download, or a request for its location.
+ * For jobs with an OIDC token, download links name only the identity, so any request for a version's metadata counts
+ * instead.
  */
 export function createRequestHistory(activity: Activity, isIdentity: (caller: string) => boolean): RequestHistory {
-  const requestOf = (fields: Fields, client = '') => ({
-    item: itemOf(fields),
+  const toActivityRequest = (fields: Fields, client = '') => ({
+    item: formatItem(fields),
     caller: fields.caller ?? client,
     project: nameOf(fields),
   })
-  const kindOf = ({ route, fields }: Pick<Exchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
+  const classify = ({ route, fields }: Pick<Exchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
     if (fields.repository !== undefined) return route.endsWith('/git-upload-pack') ? 'fetched' : 'listed'
-    if (fields.version === undefined) return itemOf(fields) === '' ? undefined : 'listed'
+    if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
     if (fields.subject !== undefined || CHOSEN_VERSION.test(route)) return 'fetched'
     const isArchive = route.endsWith('/:filename') && !route.includes('/checksums/')
     return isArchive && !isIdentity(fields.caller ?? '') ? 'fetched' : undefined
@@ -36,40 +37,40 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
       const { error, fields, client, outcome, id: requestId } = exchange
       const { status, complete, incoming } = ending
       const isServed = complete && status >= 200 && status < 400 && outcome !== 'negative'
-      const kind = isServed && incoming.method !== 'HEAD' ? kindOf(exchange) : undefined
-      if (kind !== undefined) activity[kind](requestOf(fields, client))
-      // An error with a complete response only says why that was stale.
+      const kind = isServed && incoming.method !== 'HEAD' ? classify(exchange) : undefined
+      if (kind !== undefined) activity[kind](toActivityRequest(fields, client))
+      // If the response was served, the error only explains why it was stale.
       if (!isMirrorError(error) || isServed || !isNotable(error, fields, ending)) return
       const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
-      const request = requestOf({ ...(caller && { caller }), ...holder, ...fields }, client)
+      const request = toActivityRequest({ ...(caller && { caller }), ...holder, ...fields }, client)
       const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }
-      activity.rejected({ ...request, code: error.code, ...token, ...causeOf(error, holder), requestId })
+      activity.rejected({ ...request, code: error.code, ...token, ...describeCause(error, holder), requestId })
     },
     repeated(response) {
-      const kind = activity.recordsCallers && response.outcome !== 'negative' ? kindOf(response) : undefined
-      return kind && ((client) => activity[kind](requestOf(response.fields, client)))
+      const kind = activity.recordsCallers && response.outcome !== 'negative' ? classify(response) : undefined
+      return kind && ((client) => activity[kind](toActivityRequest(response.fields, client)))
     },
   }
 }
 
-function itemOf({ provider, module, program, repository, version }: Fields): string {
+function formatItem({ provider, module, program, repository, version }: Fields): string {
   if (repository !== undefined) return `git::https://${repository}`
   return [provider ?? module ?? program, version].filter(Boolean).join(' ')
 }
 
 /**
- * False for scanners, for clients that left, for the failures that `doctor` provokes, and for the first request of git and
+ * False for scanners, disconnected clients, the failures that `doctor` provokes, and the first request of git and
  * browsers, which never has credentials.
  */
 function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, status }: Ending): boolean {
   if (headers[PROBE] !== undefined) return false
   if (error.code === 'CREDENTIALS_MISSING')
     return !isGit(headers['user-agent']) && !headers.accept?.includes('text/html')
-  return status !== 0 && (itemOf(fields) !== '' || error.is(...DENIALS, 'OVERLOADED'))
+  return status !== 0 && (formatItem(fields) !== '' || error.is(...DENIALS, 'OVERLOADED'))
 }
 
-/** Operators may know what callers are not told: the rule that hides an item, and the claim for which a token was rejected. */
-function causeOf(
+/** Details that only operators may see: the rule that hides an item, or the claim that got a token rejected. */
+function describeCause(
   { code, message, cause }: MirrorError,
   holder: TokenHolder | undefined,
 ): Pick<Rejection, 'message' | 'rule' | 'token'> {

@@ -6,7 +6,10 @@ import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
 import type { Wanted } from '../../operations/wanted/wanted.ts'
 import type { RequestHistory } from './request-account.ts'
 
-/** Extends a history, so that the requests that a sealed mirror rejected, and the misses that `exec` reported, also go on the wanted list. */
+/**
+ * Wraps a history, so that it also adds to the wanted list the requests that a sealed mirror rejected and the misses
+ * that `exec` reported.
+ */
 export function withWants(history: RequestHistory, wanted: Wanted, sources: Sources): RequestHistory {
   return {
     ...history,

@@ -22,8 +22,8 @@ export interface Session<Owner> {
 }
 
 /**
- * Sessions as signed cookies, so that every replica of a fleet accepts them. The signature covers the fingerprint of the owner:
- * a session ends when its token or identity is removed or replaced.
+ * Sessions are signed cookies, so that every replica of a fleet accepts them. The signature covers the owner's
+ * fingerprint, so a session ends when its token or identity is removed or replaced.
  */
 export class Sessions {
   readonly #keys: () => Keys
@@ -38,18 +38,18 @@ export class Sessions {
   /** Returns the value of the cookie. */
   start({ name, fingerprint }: SignedOwner, holder?: TokenHolder): string {
     const person = holder === undefined ? '' : `.${Buffer.from(JSON.stringify(holder)).toString('base64url')}`
-    const claim = `${this.#now() + SESSION_MS}.${randomBytes(16).toString('base64url')}${person}`
+    const payload = `${this.#now() + SESSION_MS}.${randomBytes(16).toString('base64url')}${person}`
     const [key] = this.#keys()
     if (key === undefined) throw new Error('there is no key for sessions')
-    return `${claim}.${sign(key, claim, name, fingerprint)}`
+    return `${payload}.${sign(key, payload, name, fingerprint)}`
   }
 
-  /** Undefined unless the cookie is that of a running session of one of `owners`. */
+  /** Undefined unless the cookie belongs to an active session of one of `owners`. */
   find<Owner extends SignedOwner>(cookie: string, owners: readonly Owner[]): Session<Owner> | undefined {
-    const [, claim = '', endsAt, person, signature = ''] = COOKIE.exec(cookie) ?? []
+    const [, payload = '', endsAt, person, signature = ''] = COOKIE.exec(cookie) ?? []
     if (!(this.#now() < Number(endsAt)) || this.#ended.has(cookie)) return undefined
     for (const key of this.#keys()) {
-      const owner = owners.find(({ name, fingerprint }) => isSame(signature, sign(key, claim, name, fingerprint)))
+      const owner = owners.find(({ name, fingerprint }) => isSame(signature, sign(key, payload, name, fingerprint)))
       if (owner === undefined) continue
       const holder = person === undefined ? undefined : JSON.parse(Buffer.from(person, 'base64url').toString())
       return { owner, holder, csrfToken: sign(key, 'csrf', cookie) }
@@ -57,7 +57,7 @@ export class Sessions {
     return undefined
   }
 
-  /** Other replicas do not learn of this. */
+  /** Ends a session, on this replica only. */
   end(cookie: string): void {
     this.#ended.set(cookie, true)
   }
@@ -67,7 +67,6 @@ function sign(key: string | Buffer, ...parts: string[]): string {
   return createHmac('sha256', key).update(JSON.stringify(parts)).digest('base64url')
 }
 
-/** Compares secrets in constant time. */
 export function isSame(given: string, expected: string): boolean {
   const [a, b] = [Buffer.from(given), Buffer.from(expected)]
   return a.length === b.length && timingSafeEqual(a, b)

@@ -6,16 +6,16 @@ import { parseJson } from '../../../base/json.ts'
 import type { BrowserLogin, SignedIn } from '../../access/gate.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
 
-/** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in at once. */
+/** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in concurrently. */
 const PENDING_COOKIE = 'terramirror-sso-'
 /** More of these cookies could exceed a reverse proxy's limit for headers, which would block every page. */
 const MAX_PENDING = 8
 const PENDING_MS = 15 * 60_000
 /** A relative URL that stays in the current directory: it has no scheme, no leading slash and no dot segment. */
-const NEXT = /^(?!sign-|sso|callback)(?!.*(?:\.|%2e){2}(?:[/?]|$))[a-z][\w./%+~-]*(?:\?[!-~]*)?$/i
+const SAFE_NEXT_PAGE = /^(?!sign-|sso|callback)(?!.*(?:\.|%2e){2}(?:[/?]|$))[a-z][\w./%+~-]*(?:\?[!-~]*)?$/i
 const MAX_NEXT_LENGTH = 500
 
-const Pending = z.object({
+const PendingSignInSchema = z.object({
   state: z.string(),
   nonce: z.string(),
   verifier: z.string(),
@@ -24,9 +24,9 @@ const Pending = z.object({
 })
 
 /**
- * Sends a browser to the OIDC provider, which returns it to `callback` in `directory`. What `finishSignIn` needs stays in the
- * browser, so that any replica can continue.
- * @throws as `BrowserLogin.begin`
+ * Redirects a browser to the OIDC provider, which returns it to `callback` in `directory`. The state for `finishSignIn`
+ * is stored in the browser, so that any replica can continue.
+ * @throws MirrorError `UPSTREAM_*`
  */
 export async function beginSignIn<Env extends HttpEnv>(
   context: Context<Env>,
@@ -46,8 +46,8 @@ export async function beginSignIn<Env extends HttpEnv>(
 }
 
 /**
- * Who has signed in, and the page that they wanted. `isSecure` is whether the browser uses https.
- * @throws MirrorError `SIGN_IN_FAILED`; as `BrowserLogin.finish`
+ * Returns who signed in, and the page that they requested. `isSecure` is whether the browser uses HTTPS.
+ * @throws MirrorError `SIGN_IN_FAILED`, and the same errors as `BrowserLogin.finish`
  */
 export async function finishSignIn<Env extends HttpEnv>(
   context: Context<Env>,
@@ -56,7 +56,7 @@ export async function finishSignIn<Env extends HttpEnv>(
   const { fields } = accountForRoute(context)
   const name = PENDING_COOKIE + context.req.query('state')
   const cookie = /^[\w-]+$/.test(name) ? getCookie(context, name) : undefined
-  const { data: pending } = Pending.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url')))
+  const { data: pending } = PendingSignInSchema.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url')))
   if (pending === undefined) {
     const message = 'this sign-in was not started in this browser, is already complete, or took too long; sign in again'
     throw new MirrorError('SIGN_IN_FAILED', message, {})
@@ -73,16 +73,19 @@ export function isPending(context: Context): boolean {
   return PENDING_COOKIE + context.req.query('state') in getCookie(context)
 }
 
-/** A query with the page to open after signing in: this request's `next`, or else its own page. Empty if there is none. */
+/**
+ * A query string with the page to open after signing in: this request's `next`, or else its own page. Empty if there is
+ * no such page.
+ */
 export function nextQueryOf({ req }: Pick<Context, 'req'>): string {
   const { pathname, search } = new URL(req.url)
   const next = parseNext(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
   return next && `?${new URLSearchParams({ next })}`
 }
 
-/** The page to open after signing in. Empty, for the first page, if the text could lead anywhere else. */
+/** The page to open after signing in. Empty, which means the start page, if the text is not a safe relative URL. */
 export function parseNext(text: string | null | undefined): string {
-  return text && text.length <= MAX_NEXT_LENGTH && NEXT.test(text) ? text : ''
+  return text && text.length <= MAX_NEXT_LENGTH && SAFE_NEXT_PAGE.test(text) ? text : ''
 }
 
 /** Without `Path`, the cookie belongs to the directory of the request, under any prefix of a reverse proxy. */
@@ -96,7 +99,6 @@ export function setCookie(
   context.header('Set-Cookie', cookie, { append: true })
 }
 
-/** A redirect that no cache keeps. */
 export function redirect<Env extends HttpEnv>(
   context: Context<Env>,
   location: string,

@@ -16,10 +16,10 @@ export class TrustedProxies {
     const list = new BlockList()
     for (const network of networks) {
       const [address = '', bits] = network.split('/')
-      if (bits === undefined) list.addAddress(address, familyOf(address))
-      else list.addSubnet(address, Number(bits), familyOf(address))
+      if (bits === undefined) list.addAddress(address, getIpFamily(address))
+      else list.addSubnet(address, Number(bits), getIpFamily(address))
     }
-    this.#trusted = new LRUCache({ max: 4_096, memoMethod: (address) => list.check(address, familyOf(address)) })
+    this.#trusted = new LRUCache({ max: 4_096, memoMethod: (address) => list.check(address, getIpFamily(address)) })
   }
 
   /** Whether the operator trusts the peer of a connection. */
@@ -28,8 +28,8 @@ export class TrustedProxies {
   }
 
   /**
-   * The rightmost address that is not a trusted proxy. Everything to its left is only what that client says. The result is
-   * always an IP address, or undefined if `peer` is.
+   * The rightmost address that is not a trusted proxy. The client could have forged everything to its left. The result
+   * is always an IP address, unless `peer` is undefined.
    */
   clientOf(peer: string | undefined, headers: IncomingHttpHeaders): string | undefined {
     if (peer === undefined) return undefined
@@ -49,19 +49,19 @@ export function unmapIpv4(peer: string): string {
   return peer.startsWith('::ffff:') ? peer.slice('::ffff:'.length) : peer
 }
 
-/** Whether a proxy says that its client requested `url`'s host. The port may be missing: nginx leaves it out of `$host`. */
+/** Whether a proxy reports that its client requested `url`'s host. The port may be missing, as in nginx's `$host`. */
 export function isForwardedFrom(url: URL, headers: IncomingHttpHeaders): boolean {
   const host = forwardedHostOf(headers)
   return host === url.hostname || host === `${url.hostname}:${url.port || (url.protocol === 'http:' ? 80 : 443)}`
 }
 
-/** The host that the first proxy says its client requested, in lowercase. */
+/** The host that the client requested, as reported by the first proxy, in lowercase. */
 export function forwardedHostOf({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
   const first = list?.toString().split(',', 1)[0] ?? (forwarded && /(?:^|;)\s*host="?([^";,]*)/i.exec(forwarded)?.[1])
   return first?.trim().toLowerCase() || undefined
 }
 
-/** Most proxies write `X-Forwarded-For` and pass a client's `Forwarded` on unchanged, so the former counts if both exist. */
+/** `X-Forwarded-For` takes precedence, because most proxies write it but pass on a client's `Forwarded` unchanged. */
 function readHops({ 'x-forwarded-for': list, forwarded }: IncomingHttpHeaders): string[] {
   const hops =
     list?.toString().split(',') ??
@@ -69,6 +69,6 @@ function readHops({ 'x-forwarded-for': list, forwarded }: IncomingHttpHeaders): 
   return (hops ?? []).map((hop) => hop.trim().replace(/^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/, '$1$2'))
 }
 
-function familyOf(address: string): 'ipv4' | 'ipv6' {
+function getIpFamily(address: string): 'ipv4' | 'ipv6' {
   return address.includes(':') ? 'ipv6' : 'ipv4'
 }

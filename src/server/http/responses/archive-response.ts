@@ -11,8 +11,8 @@ import { type BodySource, writeBlob } from './blob-body.ts'
 const ZIP = 'application/zip'
 
 /**
- * Responds to HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
- * Terraform 1.11.0 to 1.12.0 takes that header without a length for a complete empty file.
+ * Responds to HEAD without opening the archive. An uncached archive has no length yet, and gets no `Accept-Ranges`:
+ * Terraform 1.11.0 to 1.12.0 treats that header without a length as a complete, empty file.
  */
 export function headArchive(
   context: Context<HttpEnv>,
@@ -20,10 +20,11 @@ export function headArchive(
   { mediaType, trustsBareRanges }: ArchiveRequestRules,
 ): Response {
   exchangeOf(context.env.incoming).outcome = outcome
-  // An ETag sent before the bytes are verified would let a client complete wrong bytes with a range of the right ones.
+  // An ETag sent before verification would let a client resume a corrupt download with a range of the good archive.
   const tag = value.size === undefined && !trustsBareRanges ? {} : { ETag: entityTag(value.digest) }
   const headers = { ...archiveHeaders(context, outcome, mediaType), ...tag }
-  if (matchesAny(context.req.header('if-none-match'), value.digest)) return new Response(null, { status: 304, headers })
+  if (matchesIfNoneMatch(context.req.header('if-none-match'), value.digest))
+    return new Response(null, { status: 304, headers })
   if (value.size === undefined) return new Response(null, { headers })
   const length = { 'Accept-Ranges': 'bytes', 'Content-Length': String(value.size) }
   return new Response(null, { headers: { ...headers, ...length } })
@@ -32,11 +33,11 @@ export function headArchive(
 /** How one kind of archive is served. */
 export interface ArchiveRequestRules {
   /**
-   * False: a client may have received a part of wrong bytes, without an ETag. A range that could complete them is then
-   * served only with `If-Range`.
+   * If false, a client may have received part of a corrupt archive, without an ETag. A range that could resume that
+   * download is then served only with `If-Range`.
    */
   readonly trustsBareRanges: boolean
-  /** Default: that of a zip. */
+  /** Default: `application/zip`. */
   readonly mediaType?: string
 }
 
@@ -45,22 +46,23 @@ export function wantsWhole({ req }: Context<HttpEnv>): boolean {
   return req.header('range') === undefined && req.header('if-none-match') === undefined
 }
 
-/** Sends an archive, or the requested range of it, past Hono to the socket. Disposes of the blob. */
+/** Writes an archive, or the requested range, directly to the socket, bypassing Hono. Disposes of the blob. */
 export async function sendArchive(
   context: Context<HttpEnv>,
   { value, outcome }: CacheResult<OpenBlob>,
-  rules: ArchiveRequestRules,
+  options: ArchiveRequestRules,
 ): Promise<Response> {
   await using blob = value
   const { outgoing } = context.env
   exchangeOf(context.env.incoming).outcome = outcome
   const headers = {
-    ...archiveHeaders(context, outcome, rules.mediaType),
+    ...archiveHeaders(context, outcome, options.mediaType),
     ETag: entityTag(blob.digest),
     'Accept-Ranges': 'bytes',
   }
-  const range = findRange(context, blob, rules)
-  if (matchesAny(context.req.header('if-none-match'), blob.digest)) return new Response(null, { status: 304, headers })
+  const range = findRange(context, blob, options)
+  if (matchesIfNoneMatch(context.req.header('if-none-match'), blob.digest))
+    return new Response(null, { status: 304, headers })
   if (range === 'unsatisfiable') {
     return new Response(null, { status: 416, headers: { ...headers, 'Content-Range': `bytes */${blob.size}` } })
   }
@@ -74,8 +76,8 @@ export async function sendArchive(
 }
 
 /**
- * Sends an archive while it is being downloaded or derived. It has no ETag and no Accept-Ranges: if the bytes turn out wrong, the
- * client cannot complete them with a range of the right ones. Disposes of the archive.
+ * Sends an archive while it is being downloaded or derived. It has no ETag and no Accept-Ranges, so that the client
+ * cannot resume the download if the bytes turn out to be corrupt. Disposes of the archive.
  */
 export async function sendArrivingArchive(
   context: Context<HttpEnv>,
@@ -92,7 +94,7 @@ export async function sendArrivingArchive(
   return await sendBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })
 }
 
-/** Sends the bytes after the headers, and accounts for them and for a failure. */
+/** Sends the body after the headers, and records the bytes sent and any failure. */
 export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: ByteRange): Promise<Response> {
   const exchange = exchangeOf(env.incoming)
   using client = blob.clients?.add((reason) => {
@@ -106,7 +108,7 @@ export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, rang
   try {
     await writeBlob(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
-    // The headers are sent and the connection is closed: only the log can be told. Hono would try to respond.
+    // The headers are sent and the connection is closed, so only log the error. Hono would try to respond.
     exchange.error = error instanceof Error ? error : new Error(String(error))
   }
   return RESPONSE_ALREADY_SENT
@@ -133,10 +135,10 @@ function findRange(
   const ifRange = req.header('if-range')
   if (ifRange !== undefined && ifRange !== entityTag(digest)) return undefined
   const range = parseByteRange(req.header('range'), size)
-  const isBare = ifRange === undefined && range !== undefined && range !== 'unsatisfiable' && range.start > 0
-  return isBare && !trustsBareRanges ? undefined : range
+  const isUnconditional = ifRange === undefined && range !== undefined && range !== 'unsatisfiable' && range.start > 0
+  return isUnconditional && !trustsBareRanges ? undefined : range
 }
 
-function matchesAny(ifNoneMatch: string | undefined, digest: string): boolean {
+function matchesIfNoneMatch(ifNoneMatch: string | undefined, digest: string): boolean {
   return ifNoneMatch?.trim() === '*' || ifNoneMatch?.includes(entityTag(digest)) === true
 }

@@ -8,11 +8,10 @@ import { type Chunk, SharedChunks } from './shared-chunks.ts'
 
 /** The bytes to write, and what to call as they are sent. */
 export interface BodyPart extends ByteRange {
-  /** Called with the size of each piece that has left for the socket. */
+  /** Called with the size of each completed write to the socket. */
   readonly onSent: (bytes: number) => void
 }
 
-/** Where the bytes of a body come from. */
 export interface BodySource extends BlobReader {
   /** For a stored blob, as in `OpenBlob`: downloads of the same file share their reads. */
   readonly fileId?: string
@@ -24,15 +23,15 @@ export interface BodySource extends BlobReader {
 const CHUNK_BYTES = 256 * 1024
 /** Up to this many downloads read their next chunk while they send one. More keep the CPU busy without that. */
 const MAX_READING_AHEAD = 2
-/** A TLS connection keeps buffers for its largest write until it closes. So more downloads than this write in pieces. */
+/** A TLS connection retains buffers for its largest write, so above this many downloads, writes are kept small. */
 const MAX_WHOLE_CHUNKS = 8
-/** Half of this measured a sixth more CPU time. */
-const PIECE_BYTES = 64 * 1024
+/** In measurements, half this size took a sixth more CPU time. */
+const SMALL_WRITE_BYTES = 64 * 1024
 
-const CLIENT_LEFT = new Error('the client disconnected')
+const CLIENT_DISCONNECTED = new Error('the client disconnected')
 
 const chunks = new SharedChunks(new BufferPool({ buffers: 48, bufferBytes: CHUNK_BYTES }), { maxReserved: 32 })
-/** The downloads of each file. Its next downloads get another `id`, so they never see what was read long ago. */
+/** The running downloads of each file. A later group gets a new `id`, so it never sees chunks read long ago. */
 const groups = new Map<string | Download, Group>()
 let nextGroupId = 0
 let downloads = 0
@@ -43,11 +42,11 @@ interface Group {
 }
 
 /**
- * Writes a range of a blob as the body of a response, at the pace of the client. All downloads share one pool of 12 MB, and
- * none waits for another one's client or origin. An `end` of Infinity means: up to where `blob` ends. Ends the response cleanly
- * only when every byte was written; if the blob is shorter than it should be or cannot be read, the connection is closed, so
- * that no client takes a part for the whole. Returns early if the client disconnects.
- * @throws what `blob` throws; MirrorError `STORAGE_FAILED` if it is too short
+ * Writes a range of a blob as a response body, at the client's pace. All downloads share one 12 MB pool, and none waits
+ * for another download's client or origin. An `end` of Infinity means the end of `blob`.
+ * If the blob is too short or unreadable, the connection is closed, so that the client cannot mistake a partial body
+ * for a complete one. Returns early if the client disconnects.
+ * @throws the errors of `blob`, or MirrorError `STORAGE_FAILED` if it is too short
  */
 export async function writeBlob(outgoing: ServerResponse, blob: BodySource, part: BodyPart): Promise<void> {
   try {
@@ -56,11 +55,11 @@ export async function writeBlob(outgoing: ServerResponse, blob: BodySource, part
     outgoing.end()
   } catch (error) {
     outgoing.destroy()
-    if (error !== CLIENT_LEFT) throw error
+    if (error !== CLIENT_DISCONNECTED) throw error
   }
 }
 
-/** One body on its way to a client. Its methods reject with `CLIENT_LEFT` if the connection closes. */
+/** One body on its way to a client. Its methods reject with `CLIENT_DISCONNECTED` if the connection closes. */
 class Download implements Disposable {
   readonly #outgoing: ServerResponse
   readonly #blob: BodySource
@@ -91,7 +90,7 @@ class Download implements Disposable {
     while (this.#position < end) {
       const chunk = await (this.#group.downloads > 1 ? this.#readShared() : this.#read())
       try {
-        if (chunk.bytes.length === 0 && end !== Number.POSITIVE_INFINITY) throw endsEarly(this.#position, end)
+        if (chunk.bytes.length === 0 && end !== Number.POSITIVE_INFINITY) throw truncatedFileError(this.#position, end)
         await written
       } catch (error) {
         chunk[Symbol.dispose]()
@@ -111,14 +110,14 @@ class Download implements Disposable {
     const blob = this.#blob
     const position = this.#position
     const readable = blob.whenReadable?.(position)
-    if (readable !== undefined) await this.#unlessLeft((done) => readable.then(() => done(), done))
+    if (readable !== undefined) await this.#unlessDisconnected((done) => readable.then(() => done(), done))
     const length = Math.min(CHUNK_BYTES, this.#part.end - position)
     return await chunks.get(undefined, (buffer) => blob.read(buffer, position, length))
   }
 
-  /** As `#read`, from a chunk that starts where those of the other downloads do. */
+  /** Like `#read`, but from an aligned chunk that other downloads can share. */
   async #readShared(): Promise<Chunk> {
-    // With no wait for the disk and none for a plain socket, one download would keep the event loop to itself.
+    // If neither the disk nor the plain socket causes a wait, one download would monopolize the event loop.
     if (!this.#isEncrypted) await nextTurn()
     const offset = this.#position % CHUNK_BYTES
     const start = this.#position - offset
@@ -135,24 +134,24 @@ class Download implements Disposable {
     return 'encrypted' in this.#outgoing.req.socket
   }
 
-  /** Advances the position at once. */
+  /** Advances the position synchronously. */
   async #sendDirectly(chunk: Chunk): Promise<void> {
     using _chunk = chunk
     const { bytes } = chunk
-    const step = this.#isEncrypted && downloads > MAX_WHOLE_CHUNKS ? PIECE_BYTES : CHUNK_BYTES
+    const step = this.#isEncrypted && downloads > MAX_WHOLE_CHUNKS ? SMALL_WRITE_BYTES : CHUNK_BYTES
     this.#position += bytes.length
     for (let offset = 0; offset < bytes.length; offset += step) await this.#write(bytes.subarray(offset, offset + step))
   }
 
-  /** Gives the chunk back as soon as the socket is full. Its rest is read again later. */
+  /** Releases the chunk as soon as the socket is full. The rest is read again later. */
   async #sendCopies(chunk: Chunk): Promise<void> {
     using _chunk = chunk
-    this.#copy ??= Buffer.allocUnsafeSlow(PIECE_BYTES)
-    for (let offset = 0; offset < chunk.bytes.length; offset += PIECE_BYTES) {
+    this.#copy ??= Buffer.allocUnsafeSlow(SMALL_WRITE_BYTES)
+    for (let offset = 0; offset < chunk.bytes.length; offset += SMALL_WRITE_BYTES) {
       const count = chunk.bytes.copy(this.#copy, 0, offset)
       this.#position += count
       const written = this.#write(this.#copy.subarray(0, count))
-      if (await endsAtOnce(written)) continue
+      if (await completesImmediately(written)) continue
       chunk[Symbol.dispose]()
       return await written
     }
@@ -160,19 +159,19 @@ class Download implements Disposable {
 
   /** Settles when the socket no longer needs `bytes`. */
   #write(bytes: Buffer): Promise<void> {
-    return this.#unlessLeft((done) =>
+    return this.#unlessDisconnected((done) =>
       this.#outgoing.write(bytes, (error) => {
         if (!error) this.#part.onSent(bytes.length)
-        done(error && CLIENT_LEFT)
+        done(error && CLIENT_DISCONNECTED)
       }),
     )
   }
 
-  #unlessLeft(start: (done: (error?: unknown) => void) => void): Promise<void> {
+  #unlessDisconnected(start: (done: (error?: unknown) => void) => void): Promise<void> {
     // The response to a pipelined request has no socket yet, and is not told when the connection closes.
     const { socket } = this.#outgoing.req
     return new Promise((resolve, reject) => {
-      const onClose = (): void => reject(CLIENT_LEFT)
+      const onClose = (): void => reject(CLIENT_DISCONNECTED)
       socket.on('close', onClose)
       start((error) => {
         socket.off('close', onClose)
@@ -184,15 +183,15 @@ class Download implements Disposable {
   }
 }
 
-/** Whether a write ends without waiting for the client. Even then, TLS reports it only in the next turn of the event loop. */
-function endsAtOnce(written: Promise<void>): Promise<boolean> {
+/** Whether a write completes without waiting for the client. Even then, TLS reports it only in the next tick. */
+function completesImmediately(written: Promise<void>): Promise<boolean> {
   return new Promise((resolve, reject) => {
     written.then(() => resolve(true), reject)
     setImmediate(() => setImmediate(resolve, false))
   })
 }
 
-function endsEarly(position: number, end: number): MirrorError {
+function truncatedFileError(position: number, end: number): MirrorError {
   const message = `the file ends at ${position} of ${end} bytes: it was truncated while it was served`
   return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
 }

@@ -1,4 +1,4 @@
-/** A fixed number of equal buffers, allocated at their first use. When all are in use, callers wait in the order of their arrival. */
+/** A fixed number of equal-sized buffers, allocated lazily. When all are in use, callers wait in FIFO order. */
 export class BufferPool {
   readonly #bufferBytes: number
   /** The last one is used first, because it is probably still in the CPU cache. */
@@ -11,7 +11,7 @@ export class BufferPool {
     this.#bufferBytes = bufferBytes
   }
 
-  /** How many buffers can be had at once. Negative while callers wait. */
+  /** How many buffers can be acquired without waiting. Negative while callers wait. */
   get available(): number {
     return this.#idle.length + this.#unallocated - this.#waiting.length
   }
@@ -24,9 +24,9 @@ export class BufferPool {
       this.#unallocated--
       return Buffer.allocUnsafeSlow(this.#bufferBytes)
     }
-    const turn = Promise.withResolvers<Buffer>()
-    this.#waiting.push(turn)
-    return await turn.promise
+    const waiter = Promise.withResolvers<Buffer>()
+    this.#waiting.push(waiter)
+    return await waiter.promise
   }
 
   /** Returns a buffer that nothing reads or writes any more. */

@@ -6,13 +6,13 @@ import type { HotDocuments } from './hot-documents.ts'
 import { acceptedBy, RenderedDocument } from './rendered-document.ts'
 
 /**
- * Sends a document, compressed if the client accepts gzip. With `hot`, it is kept for repeated requests while it is current.
- * `vary` names the request headers that it depends on, which `keyOf` must cover.
+ * Sends JSON metadata, compressed if the client accepts gzip. With `responseCache`, the response is cached while it is
+ * current. `vary` lists the request headers that it depends on, which `getResponseCacheKey` must cover.
  */
 export function sendDocument(
   context: Context<HttpEnv>,
   result: CacheResult<unknown>,
-  hot?: HotDocuments,
+  responseCache?: HotDocuments,
   vary?: readonly string[],
 ): Response {
   const { outcome, reason, staleForMs, isCurrent } = result
@@ -22,9 +22,9 @@ export function sendDocument(
   if (reason !== undefined) exchange.error = reason
   if (staleForMs !== undefined) exchange.staleForMs = staleForMs
   const document = new RenderedDocument(result, cacheControl(context, 'document'), vary)
-  if (hot !== undefined && isCurrent !== undefined) {
+  if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
-    hot.keep(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })
+    responseCache.keep(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })
   }
   const { headers, bytes } = document
   const { ifNoneMatch, gzip } = acceptedBy(incoming)

@@ -74,8 +74,8 @@ const STATUS: Readonly<Record<ErrorCode, number>> = {
   SHUTTING_DOWN: 503,
 }
 
-/** For a rejection, where the client would repeat its request after any 5xx and hide the cause. */
-const REFUSAL_TO_RETRYING_CLIENT = 422
+/** The status of a rejection if the client would retry after any 5xx and hide the cause. */
+const NON_RETRIED_STATUS = 422
 
 /** Terraform sleeps for the whole of Retry-After, however long it is. */
 const MAX_RETRY_AFTER_S = 3
@@ -83,7 +83,7 @@ const MAX_RETRY_AFTER_S = 3
 /** The response to a failed request. */
 export interface ErrorResponse {
   readonly status: number
-  /** Follows the status in the first line of the response. Clients print it, and nothing else of a failed response. */
+  /** Follows the status code in the status line. It is the only part of a failed response that clients print. */
   readonly reasonPhrase: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: string
@@ -94,7 +94,7 @@ export function isAbsence(error: unknown): error is MirrorError {
   return isMirrorError(error) && STATUS[error.code] === 404
 }
 
-/** What a rejection says, as JSON. */
+/** The JSON body of an error response. */
 export interface ErrorDocument {
   /** What happened, why, and what to do, for people. */
   readonly error: string
@@ -109,7 +109,7 @@ export interface ErrorDocument {
   readonly request_id: string
 }
 
-/** The document for any error. That of a bug does not have its text, which may contain anything. */
+/** The JSON body for any error. The message of an unexpected error is omitted, because it may contain anything. */
 export function errorDocument(error: unknown, requestId: string): ErrorDocument {
   if (!isMirrorError(error)) {
     const message = "an unexpected error; search the mirror's log for this request id"
@@ -132,7 +132,7 @@ export function errorDocument(error: unknown, requestId: string): ErrorDocument 
 
 export interface ErrorRecipient {
   readonly caller?: Caller | undefined
-  /** The client repeats its request after any 5xx. */
+  /** The client retries after any 5xx. */
   readonly retriesServerErrors?: boolean
   /** The client prints a body of plain text, but no JSON. */
   readonly printsText?: boolean
@@ -146,7 +146,7 @@ export function errorResponse(
 ): ErrorResponse {
   const document = errorDocument(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
   const body = printsText ? `terramirror: ${document.error}\n` : JSON.stringify(document)
-  const status = statusOf(error, retriesServerErrors)
+  const status = toHttpStatus(error, retriesServerErrors)
   const cause = isMirrorError(error) ? document.error : `request ${requestId}`
   return {
     status,
@@ -155,7 +155,7 @@ export function errorResponse(
       'Content-Type': printsText ? 'text/plain; charset=utf-8' : 'application/json',
       'Content-Length': String(Buffer.byteLength(body)),
       'Cache-Control': 'no-store',
-      ...(status === 401 ? { 'WWW-Authenticate': challengesFor(document.code) } : {}),
+      ...(status === 401 ? { 'WWW-Authenticate': formatAuthChallenges(document.code) } : {}),
       ...(status === 405 ? { Allow: allowedMethods(error) } : {}),
       ...(status === 503 ? { 'Retry-After': String(retryAfterSeconds(error)) } : {}),
       ...(status === 404 ? { 'Terramirror-Cache': 'negative' } : {}),
@@ -171,13 +171,13 @@ function withoutTotals(error: unknown): unknown {
   return new MirrorError('STORAGE_FULL', message, error.fields)
 }
 
-function statusOf(error: unknown, retriesServerErrors: boolean): number {
+function toHttpStatus(error: unknown, retriesServerErrors: boolean): number {
   if (!isMirrorError(error)) return 500
-  return retriesServerErrors && isRefusal(error) ? REFUSAL_TO_RETRYING_CLIENT : STATUS[error.code]
+  return retriesServerErrors && isRefusal(error) ? NON_RETRIED_STATUS : STATUS[error.code]
 }
 
 /** Basic makes browsers and git prompt for a password. The admin API does not accept it. */
-function challengesFor(code: string): string {
+function formatAuthChallenges(code: string): string {
   return `${code === 'UNAUTHORIZED' ? '' : 'Basic realm="Terramirror", '}Bearer realm="Terramirror"`
 }
 

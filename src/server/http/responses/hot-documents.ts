@@ -6,19 +6,19 @@ import { prefersOnlyZh } from '../requests/client-program.ts'
 import type { RequestAccount, Tally } from '../requests/request-account.ts'
 import type { Accepted, RenderedDocument } from './rendered-document.ts'
 
-/** A document in one encoding, with everything that stays the same each time it is sent. */
+/** A response in one encoding, with everything that stays the same each time it is sent. */
 export interface Representation {
   readonly status: 200 | 304
-  /** Alternating names and values; the last name is that of the header with the request id. */
+  /** Alternating names and values. It ends with the name `X-Request-Id`, whose value the sender appends. */
   readonly headers: readonly string[]
-  /** The same as text, from the status line up to the place of the request id. */
+  /** The same headers as text, from the status line up to the position of the request id. */
   readonly head: string
   /** One character per byte, so that head and body are sent in one write. */
   readonly body: string
   readonly tally: Tally
 }
 
-/** A rendered document, with what a request for it is logged and counted as. */
+/** A rendered response, with the fields under which requests for it are logged and counted. */
 export interface HotDocument {
   readonly document: RenderedDocument
   /** See `CacheResult.isCurrent`. */
@@ -33,18 +33,18 @@ const MAX_BYTES = 16 * 1024 * 1024
 const ENTRY_BYTES = 4_096
 
 /**
- * Documents that were just rendered, by view, type of client, `Host` and exact path: the app has accepted the same request
- * before. Limited in bytes. A document that is no longer current is not found.
+ * Recently rendered metadata responses, keyed by view, client type, `Host` and exact path. A hit therefore means that
+ * the app has accepted the same request before. Limited in bytes. Entries that are no longer current are misses.
  */
 export class HotDocuments {
   readonly #entries = new LRUCache<string, Entry>({ maxSize: MAX_BYTES })
-  readonly #account: RequestAccount
+  readonly #recorder: RequestAccount
 
-  constructor(account: RequestAccount) {
-    this.#account = account
+  constructor(recorder: RequestAccount) {
+    this.#recorder = recorder
   }
 
-  /** The document under a key in an encoding that the client accepts, if it is here and current. */
+  /** The cached response in an encoding that the client accepts, if it is still current. */
   find(key: string, accepted: Accepted): Representation | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined) return undefined
@@ -53,12 +53,11 @@ export class HotDocuments {
     return undefined
   }
 
-  /** Keeps a document that is being sent. */
-  keep(view: View, incoming: IncomingMessage, hot: HotDocument): void {
-    // Queries are ignored, so there could be any number of them for one document.
+  keep(view: View, incoming: IncomingMessage, response: HotDocument): void {
+    // Query strings are ignored, so one response could otherwise fill the cache with keys.
     if (incoming.url?.includes('?')) return
-    const entry = new Entry(hot, this.#account)
-    this.#entries.set(keyOf(view, incoming), entry, { size: ENTRY_BYTES + 4 * hot.document.bytes.length })
+    const entry = new Entry(response, this.#recorder)
+    this.#entries.set(keyOf(view, incoming), entry, { size: ENTRY_BYTES + 4 * response.document.bytes.length })
   }
 }
 
@@ -68,31 +67,31 @@ export function keyOf({ id }: View, { headers, url }: IncomingMessage): string {
 
 class Entry {
   readonly isCurrent: () => boolean
-  readonly #hot: HotDocument
-  readonly #account: RequestAccount
+  readonly #response: HotDocument
+  readonly #recorder: RequestAccount
   readonly #plain: Representation
   readonly #unmodified: Representation
   #compressed: Representation | undefined
 
-  constructor(hot: HotDocument, account: RequestAccount) {
-    this.isCurrent = hot.isCurrent
-    this.#hot = hot
-    this.#account = account
-    this.#plain = this.#represent(200, hot.document.headers, hot.document.bytes)
-    this.#unmodified = this.#represent(304, hot.document.headers, Buffer.alloc(0))
+  constructor(response: HotDocument, recorder: RequestAccount) {
+    this.isCurrent = response.isCurrent
+    this.#response = response
+    this.#recorder = recorder
+    this.#plain = this.#createVariant(200, response.document.headers, response.document.bytes)
+    this.#unmodified = this.#createVariant(304, response.document.headers, Buffer.alloc(0))
   }
 
   formFor({ ifNoneMatch, gzip }: Accepted): Representation {
-    const { document } = this.#hot
+    const { document } = this.#response
     if (document.matches(ifNoneMatch)) return this.#unmodified
     const compressed = gzip ? document.compressed : undefined
     if (compressed === undefined) return this.#plain
-    this.#compressed ??= this.#represent(200, { ...document.headers, 'Content-Encoding': 'gzip' }, compressed)
+    this.#compressed ??= this.#createVariant(200, { ...document.headers, 'Content-Encoding': 'gzip' }, compressed)
     return this.#compressed
   }
 
-  #represent(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): Representation {
-    const { route, fields, outcome } = this.#hot
+  #createVariant(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): Representation {
+    const { route, fields, outcome } = this.#response
     const all = { ...fixed, ...(status === 200 ? { 'Content-Length': String(bytes.length) } : {}) }
     const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
     return {
@@ -100,7 +99,7 @@ class Entry {
       headers: [...Object.entries(all).flat(), 'X-Request-Id'],
       head: `HTTP/1.1 ${status === 200 ? '200 OK' : '304 Not Modified'}\r\n${lines.join('')}X-Request-Id: `,
       body: bytes.toString('latin1'),
-      tally: this.#account.repeated({ route, fields, status, outcome, bytes: bytes.length }),
+      tally: this.#recorder.repeated({ route, fields, status, outcome, bytes: bytes.length }),
     }
   }
 }

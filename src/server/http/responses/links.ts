@@ -7,11 +7,12 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { SignedLink } from '../../access/gate.ts'
 import type { ModulePointer } from '../../mirror/modules/module-archives.ts'
 
-/*
- * Every URL that this mirror sends is made here. It is relative to the document that contains it, so that it also works
- * behind a path prefix. `completeLink` makes it absolute for clients that reach the mirror under its public name.
- * For an authenticated caller, links to files have one more segment behind the version, with the signature. It is never in a
- * query, because the clients' module getters rewrite queries.
+/**
+ * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they
+ * also work behind a path prefix. `toAbsoluteLinkIfPublic` makes them absolute for clients that use the mirror's public
+ * name.
+ * For an authenticated caller, file links have an extra segment after the version, with the signature. The signature is
+ * never in the query string, because the clients' module getters rewrite that.
  */
 
 /** Path of the network mirror's base URL. */
@@ -38,7 +39,7 @@ export function archiveLink(
 ): string {
   return [
     version,
-    ...segmentOf(signed),
+    ...signatureSegments(signed),
     ...(copyOf ? ['copies', copyOf] : []),
     ...archiveSegments(address, version, platform),
   ]
@@ -47,9 +48,9 @@ export function archiveLink(
 }
 
 /**
- * Where the document `VERSION/download/OS/ARCH` points to. SHA256SUMS and signature are named by digest: even if the
- * release changes between two requests, a client gets the files that belong to its document, or a 404. A file that the
- * origin names but does not have is a 404 too.
+ * The links in the response to `VERSION/download/OS/ARCH`. SHA256SUMS and its signature are addressed by digest, so a
+ * client gets the matching files or a 404, even if the release changes between requests. A file that the origin lists
+ * but does not have is a 404 too.
  */
 export function downloadLinks(
   { address, version, platform }: { address: ProviderAddress; version: Version; platform: Platform },
@@ -58,7 +59,7 @@ export function downloadLinks(
 ): DownloadLinks {
   const name = `terraform-provider-${address.type}_${version}_SHA256SUMS`
   const link = (...segments: string[]): string =>
-    ['..', '..', ...segmentOf(signed), ...segments.map(encodeURIComponent)].join('/')
+    ['..', '..', ...signatureSegments(signed), ...segments.map(encodeURIComponent)].join('/')
   return {
     archive: link('archives', ...archiveSegments(address, version, platform)),
     sums: link('checksums', sums, name),
@@ -67,11 +68,11 @@ export function downloadLinks(
 }
 
 /**
- * What `X-Terraform-Get` says for a module: its archive, by the digest that clients then check themselves, and the directory
- * in it. While the archive is being fetched, it has no digest. Clients tell the format by the end of the file name.
+ * The value of `X-Terraform-Get` for a module: its archive, the digest for clients to verify, and the subdirectory.
+ * There is no digest while the archive is being fetched. Clients detect the format from the file extension.
  */
 export function moduleLocation({ digest, subfolder }: ModulePointer, signed?: SignedLink): string {
-  const base = ['.', ...segmentOf(signed)].join('/')
+  const base = ['.', ...signatureSegments(signed)].join('/')
   const directory = subfolder === '' ? '' : `//${escapeSubfolder(subfolder)}`
   if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
   return `${base}/archives/${digest}/module.tar.gz${directory}?checksum=sha256:${digest}`
@@ -91,6 +92,6 @@ function archiveSegments(address: ProviderAddress, version: Version, platform: P
   return [formatPlatform(platform), name]
 }
 
-function segmentOf(signed: SignedLink | undefined): string[] {
+function signatureSegments(signed: SignedLink | undefined): string[] {
   return signed === undefined ? [] : [signed.segment]
 }

@@ -4,9 +4,8 @@ import { STATUS_CODES } from 'node:http'
 const MAX_LENGTH = 200
 
 /**
- * The text after the status in the first line of a response: the usual words, and the cause in parentheses, as in
- * `Bad Gateway (SIGNATURE_INVALID: …)`. Only printable ASCII, because clients and proxies disagree about everything else
- * (RFC 9112, section 4).
+ * The text after the status code: the standard phrase and the cause, as in `Bad Gateway (SIGNATURE_INVALID: …)`. Only
+ * printable ASCII, because clients and proxies disagree about other characters (RFC 9112, section 4).
  */
 export function reasonPhrase(status: number, cause: string): string {
   return `${STATUS_CODES[status] ?? 'Error'} (${shorten(toAscii(cause))})`
@@ -23,7 +22,7 @@ function toAscii(text: string): string {
     .trim()
 }
 
-/** Ends at a word, unless the last word alone is very long. */
+/** Truncates at a word boundary, unless the last word is very long. */
 function shorten(text: string): string {
   if (text.length <= MAX_LENGTH) return text
   const cut = text.slice(0, MAX_LENGTH - 3)

@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import { gzipSync } from 'node:zlib'
 import type { CacheResult } from '../../mirror/call.ts'
 
-/** Smaller documents fit into one packet uncompressed. */
+/** Smaller bodies fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
 
 export interface Accepted {
@@ -17,7 +17,7 @@ export function acceptedBy({ headers }: IncomingMessage): Accepted {
   return { ifNoneMatch: headers['if-none-match'], gzip }
 }
 
-/** A JSON document as it is sent. */
+/** A serialized JSON body with its headers. */
 export class RenderedDocument {
   readonly bytes: Buffer<ArrayBuffer>
   /** Without headers that depend on the request or on the encoding. */
@@ -38,14 +38,14 @@ export class RenderedDocument {
     }
   }
 
-  /** True if `If-None-Match` says that the client has the document. */
+  /** True if `If-None-Match` shows that the client already has this body. */
   matches(ifNoneMatch: string | undefined): boolean {
     return ifNoneMatch !== undefined && (ifNoneMatch.includes(this.#tag) || ifNoneMatch.trim() === '*')
   }
 
   /**
-   * The body compressed with gzip; undefined if that is not worth it. Compressed at the first call, in less time than a
-   * document takes to render, so that every response to the same request has the same length.
+   * The gzipped body, or undefined if it is too small to be worth compressing. It is compressed at the first call,
+   * which is faster than rendering it, so that every response to the same request has the same length.
    */
   get compressed(): Buffer<ArrayBuffer> | undefined {
     if (this.bytes.length < MIN_COMPRESSED_BYTES) return undefined

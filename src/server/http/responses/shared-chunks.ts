@@ -3,7 +3,7 @@ import type { BufferPool } from './buffer-pool.ts'
 /** Bytes in a buffer of the pool. They stay valid until this is disposed of; doing that again has no effect. */
 export interface Chunk extends Disposable {
   readonly bytes: Buffer
-  /** Asks to keep the chunk for as long as a client takes. If the result is false, dispose of it before any such wait. */
+  /** Tries to reserve the chunk for as long as a client takes. If it fails, dispose of the chunk before waiting. */
   reserve(): boolean
 }
 
@@ -22,8 +22,8 @@ interface Filled {
 }
 
 /**
- * Lets downloads of one file share what they read, as when all jobs of a pipeline install the same provider. A chunk that
- * no one uses stays until its buffer is needed, so clients that are a little behind catch up with the first one.
+ * Lets concurrent downloads of one file share their reads, as when all jobs of a pipeline install the same provider. An
+ * unused chunk stays until its buffer is needed, so that clients that lag a little can catch up.
  */
 export class SharedChunks {
   readonly #pool: BufferPool
@@ -33,15 +33,16 @@ export class SharedChunks {
   readonly #unused = new Map<Entry, Buffer>()
   readonly #reserved = new Set<Entry>()
 
-  /** `maxReserved` must be less than the size of the pool: the rest is what slow clients can never occupy. */
+  /** `maxReserved` must be less than the size of the pool, so that slow clients cannot occupy all buffers. */
   constructor(pool: BufferPool, { maxReserved }: { maxReserved: number }) {
     this.#pool = pool
     this.#maxReserved = maxReserved
   }
 
   /**
-   * The chunk with this key; `fill` is called if there is none. Equal keys must mean equal bytes. Without a key, the chunk is
-   * not shared. The caller disposes of it. @throws what `fill` throws
+   * Returns the chunk with this key, and calls `fill` if there is none. Equal keys must mean equal bytes. Without a
+   * key, the chunk is not shared. The caller must dispose of it.
+   * @throws the errors of `fill`
    */
   async get(key: string | undefined, fill: Fill): Promise<Chunk> {
     const entry = this.#byKey.get(key) ?? { key, filled: this.#fill(key, fill), users: 0 }
@@ -54,7 +55,7 @@ export class SharedChunks {
       bytes: buffer.subarray(0, length),
       reserve: () => this.#reserve(entry),
       [Symbol.dispose]: () => {
-        if (isOpen) this.#leave(entry, buffer)
+        if (isOpen) this.#release(entry, buffer)
         isOpen = false
       },
     }
@@ -78,7 +79,7 @@ export class SharedChunks {
     return this.#reserved.has(entry)
   }
 
-  #leave(entry: Entry, buffer: Buffer): void {
+  #release(entry: Entry, buffer: Buffer): void {
     if (--entry.users > 0) return
     this.#reserved.delete(entry)
     if (entry.key === undefined || this.#pool.available < 0) this.#drop(entry, buffer)

@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net'
 
 /**
- * Writes the short responses of one turn of the event loop together, after all its reads. That takes a fifth less CPU time
- * than reading and writing by turns.
+ * Writes the short responses of one event loop tick together, after all its reads. That takes a fifth less CPU time
+ * than alternating reads and writes.
  */
 export class WriteBatch {
   #waiting = new Map<Socket, string>()
@@ -12,7 +12,7 @@ export class WriteBatch {
     return this.#waiting.has(socket)
   }
 
-  /** Writes `text`, one byte for each character, at the end of this turn. No other response may be waiting for the socket. */
+  /** Writes `text` as Latin-1 at the end of this tick. No other response may be waiting for the socket. */
   add(socket: Socket, text: string): void {
     if (this.#waiting.set(socket, text).size === 1) setImmediate(() => this.flush())
   }

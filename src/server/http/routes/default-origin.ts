@@ -1,6 +1,6 @@
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 
-/** The bases of registry paths that begin with the namespace, where the paths of this mirror have an origin first. */
+/** Matches registry paths that continue with the namespace, where this mirror's paths have an origin first. */
 const BASES_WITHOUT_ORIGIN = [
   /^\/v1\/providers\/(?=[^/]+\/[^/]+\/(?:versions|v?\d+\.[^/]+|[^/]+\/(?:download|checksums|archives)\/[^/]+\/[^/]+)$)/,
   /^\/v1\/modules\/(?=[^/]+\/[^/]+\/[^/]+\/(?:versions|[^/]+\/(?:download|archive\/[^/]+|archives\/[^/]+\/[^/]+))$)/,

@@ -19,10 +19,13 @@ import { callOf } from '../requests/client-call.ts'
 import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
 import { sendDocument } from '../responses/document-response.ts'
 
-/** A ref becomes a word of the wanted list. */
+/** The ref goes on the wanted list, where it must be a single word. */
 const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
 
-/** Tells `exec` why an `init` did not get an item. A miss is an ordinary error, so it reaches the log and the history like any other. */
+/**
+ * Explains to `exec` why an `init` did not get an item. A miss is an ordinary error, so it appears in the log and the
+ * history.
+ */
 export function createExplainRoutes(parts: NeedParts & { readonly instanceId: string }): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
   routes.get(`/${EXPLAIN_PATH}:address{.+}`, async (context) => {
@@ -34,12 +37,12 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     const platform = item.kind === 'provider' && query.platform ? parsePlatform(query.platform) : undefined
     Object.assign(fields, { [item.kind]: formatItemAddress(item), constraint: text })
     if (platform !== undefined) fields.platform = formatPlatform(platform)
-    if (item.kind === 'module') noteDirectory(fields, query.directory)
-    const need = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
+    if (item.kind === 'module') recordDirectory(fields, query.directory)
+    const requirement = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
     const call = callOf(context, parts.instanceId)
     await askParentForItem(view, item, { query: new URL(context.req.url).search, hops: call.hops }, parts)
-    const version = await checkNeed(view, need, call, parts).catch((error: unknown) => {
-      // Only now, because a successful request with a version would count as a fetch.
+    const version = await checkNeed(view, requirement, call, parts).catch((error: unknown) => {
+      // Set the version only on failure, because a successful request with a version would count as a fetch.
       const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
       const named = isDenied ? error.fields.version : findExactVersion(constraint)
       if (named !== undefined) fields.version = named
@@ -55,7 +58,7 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     if (!PLAIN_REF.test(ref) || findRepositoryCall(`${formatRepositoryAddress(address)}?ref=${ref}`)?.ref !== ref)
       throw inputError('INVALID_ADDRESS', 'a git ref', ref, 'expected a tag, a branch or a commit')
     Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: ref })
-    const directory = noteDirectory(fields, context.req.query('directory'))
+    const directory = recordDirectory(fields, context.req.query('directory'))
     const { hops } = callOf(context, parts.instanceId)
     await askParentForRef(viewOf(context), address, { query: new URL(context.req.url).search, hops }, parts)
     await checkRef(viewOf(context), { address, ref, directory }, context.req.raw.signal, parts)
@@ -64,8 +67,8 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
   return routes
 }
 
-/** A module whose directory has an unusual name is still wanted, without the directory. */
-function noteDirectory(fields: Record<string, string>, text: string | undefined): string | undefined {
+/** If the directory has an unusual name, the module goes on the wanted list without it. */
+function recordDirectory(fields: Record<string, string>, text: string | undefined): string | undefined {
   const directory = findListableDirectory(text)
   if (directory !== undefined) fields.directory = directory
   return directory

@@ -18,22 +18,22 @@ export const GIT_BASE = '/git/'
 
 /** How long one response may take. */
 const MAX_RESPONSE_MS = 60 * 60_000
-/** How long a client may read nothing of a response; Node may wait up to twice as long. Git sends something every few seconds. */
+/** How long a client may go without reading. Node may wait up to twice as long. Git sends data every few seconds. */
 const MAX_STALL_MS = 60_000
 
 /**
- * Git's smart protocol over HTTP, for reading only: `info/refs`, then `git-upload-pack`. Errors are plain text, because git
- * prints that, and Terraform prints what git does. With `hasParent`, no error sends `exec` to the origin.
+ * Git's smart HTTP protocol, read-only: `info/refs`, then `git-upload-pack`. Errors are plain text, because git prints
+ * that, and Terraform shows git's output. With `hasParent`, no error makes `exec` fall back to the origin.
  */
 export function createGitRoutes(
   repositories: Repositories,
   { hasParent = false, maxStallMs = MAX_STALL_MS } = {},
 ): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
-  const bodies = new GitRequestBodies()
+  const bodyReader = new GitRequestBodies()
 
-  // The jobs of a pipeline send their requests at the same moment. Taking all of them in one turn would delay documents.
-  routes.use((_context, next) => nextTurn().then(next))
+  // A pipeline's jobs send their requests simultaneously. Handling all in one tick would delay metadata requests.
+  routes.use((_context, next) => waitForOwnTick().then(next))
 
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
     const exchange = accountForRoute(context)
@@ -46,24 +46,26 @@ export function createGitRoutes(
         },
       )
     const { incoming } = context.env
-    const address = await waitInSilence(incoming, () => repositories.find(viewOf(context), addressOf(context)))
+    const address = await waitInSilence(incoming, () =>
+      repositories.find(viewOf(context), parseRequestedRepository(context)),
+    )
     const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
     exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address, { revalidate }))
     // All clients that waited for one fetch continue at the same moment.
-    await nextTurn()
-    return await answer(context, repositories, { address, body: undefined, maxStallMs })
+    await waitForOwnTick()
+    return await sendUploadPack(context, repositories, { address, body: undefined, maxStallMs })
   })
 
   routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
     accountForRoute(context)
-    const address = await repositories.find(viewOf(context), addressOf(context))
-    using body = await bodies.read(context.env.incoming)
-    return await answer(context, repositories, { address, body: body.bytes, maxStallMs })
+    const address = await repositories.find(viewOf(context), parseRequestedRepository(context))
+    using body = await bodyReader.read(context.env.incoming)
+    return await sendUploadPack(context, repositories, { address, body: body.bytes, maxStallMs })
   })
 
   routes.onError((error, context) => {
     const exchange = exchangeOf(context.env.incoming)
-    exchange.error = askForToken(error, exchange)
+    exchange.error = challengeIfAnonymous(error, exchange)
     const { status, reasonPhrase, headers, body } = errorResponse(exchange.error, exchange.id, {
       ...exchange,
       printsText: true,
@@ -83,14 +85,14 @@ export function isGitRequest({ method, url = '' }: IncomingMessage): boolean {
   return method === 'POST' && url.startsWith(GIT_BASE) && url.endsWith('/git-upload-pack')
 }
 
-function addressOf(context: Context<HttpEnv>): RepositoryAddress {
+function parseRequestedRepository(context: Context<HttpEnv>): RepositoryAddress {
   const { host = '', path = '' } = context.req.param() as Record<string, string>
   const address = parseRepositoryAddress(host, path)
   exchangeOf(context.env.incoming).fields.repository = `${address.host}/${address.path}`
   return address
 }
 
-async function answer(
+async function sendUploadPack(
   context: Context<HttpEnv>,
   repositories: Repositories,
   { address, body, maxStallMs }: { address: RepositoryAddress; body: Buffer | undefined; maxStallMs: number },
@@ -102,14 +104,14 @@ async function answer(
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
   const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_RESPONSE_MS).unref()
   const onClose = (): void => stop.abort(new Error('the client disconnected'))
-  // It may have left while it waited for a fetch.
+  // The client may have disconnected while it waited for a fetch.
   if (outgoing.destroyed) onClose()
   else outgoing.once('close', onClose)
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
   try {
-    await repositories.answer(viewOf(context), address, { body, protocol, signal }, async (pieces) => {
-      // Node closes the connection then, and sets the usual limit again for the next request.
+    await repositories.answer(viewOf(context), address, { body, protocol, signal }, async (chunks) => {
+      // On timeout, Node closes the connection. It restores the usual timeout for the next request.
       outgoing.setTimeout(maxStallMs)
       outgoing.writeHead(200, {
         'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
@@ -117,16 +119,16 @@ async function answer(
         ...(exchange.outcome === undefined ? {} : { 'Terramirror-Cache': exchange.outcome }),
       })
       if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
-      for await (const piece of pieces) {
-        await nextTurn()
-        exchange.sentBytes += piece.length
-        if (!outgoing.write(piece)) await once(outgoing, 'drain', { signal })
+      for await (const chunk of chunks) {
+        await waitForOwnTick()
+        exchange.sentBytes += chunk.length
+        if (!outgoing.write(chunk)) await once(outgoing, 'drain', { signal })
       }
       outgoing.end()
     })
   } catch (error) {
     if (!outgoing.headersSent) throw error
-    // Half a pack must not look whole.
+    // A partial pack must not look complete.
     exchange.error = error instanceof Error ? error : new Error(String(error))
     outgoing.destroy()
   } finally {
@@ -136,7 +138,7 @@ async function answer(
   return RESPONSE_ALREADY_SENT
 }
 
-/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful response. */
+/** Git prints only the status of a failed POST, so hosts report a missing commit inside a successful response. */
 function errorPacket(text: string): Response {
   const packet = `ERR ${text.trimEnd()}`
   const length = (Buffer.byteLength(packet) + 4).toString(16).padStart(4, '0')
@@ -144,17 +146,20 @@ function errorPacket(text: string): Response {
   return new Response(length + packet, { headers })
 }
 
-/** Git sends its token only after a 401. So anonymous callers get one for all that they cannot have, whether it exists or not. */
-function askForToken(error: Error, { auth, caller }: Exchange): Error {
+/**
+ * Git sends its token only after a 401, so anonymous callers get a 401 for every repository that they may not use,
+ * whether or not it exists.
+ */
+function challengeIfAnonymous(error: Error, { auth, caller }: Exchange): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
 }
 
-let lastTurn: Promise<void> = Promise.resolve()
+let lastTick: Promise<void> = Promise.resolve()
 
-/** Lets one caller continue in each turn of the event loop, so that other requests run between steps that block it. */
-function nextTurn(): Promise<void> {
-  lastTurn = lastTurn.then(() => setImmediate())
-  return lastTurn
+/** Resumes one caller per event loop tick, so that other requests can run between blocking steps. */
+function waitForOwnTick(): Promise<void> {
+  lastTick = lastTick.then(() => setImmediate())
+  return lastTick
 }

@@ -2,15 +2,15 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Call } from '../../mirror/call.ts'
 
-/** If a list has left less of its 8 s than this, two more requests in a row may not fit into the next 8 s. */
+/** If less than this remains of a list's 8 s, two more sequential requests may not fit into the next 8 s. */
 const SLOW_IF_LEFT_MS = 4_500
-/** What is kept of the deadline for sending the list. */
+/** The part of the deadline that is reserved for sending the list. */
 const RESERVE_MS = 150
 
 /**
- * If the list of versions came slowly, spends the rest of its deadline on fetching the newest release. The client's next
- * request needs a download document and then its checksums, and OpenTofu neither waits longer nor retries. If it chooses
- * another version, the newest still shows where the checksums are. `versions` is in ascending order. Never throws.
+ * If the version list was slow, spends the rest of its deadline fetching the newest release. The client's next request
+ * needs download metadata and then checksums, and OpenTofu neither waits longer nor retries. If it chooses another
+ * version, the newest release still shows where the checksums are. `versions` is in ascending order. Never throws.
  */
 export async function giveHeadStart(
   versions: readonly Version[],

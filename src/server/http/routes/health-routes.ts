@@ -13,12 +13,12 @@ export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics:
   const routes = new Hono<HttpEnv>()
   routes.get('/healthz', (context) => {
     accountForRoute(context)
-    return sendWhole(context, JSON.stringify({ status: 'ok' }), 'application/json')
+    return sendWithLength(context, JSON.stringify({ status: 'ok' }), 'application/json')
   })
   routes.get('/readyz', (context) => {
     accountForRoute(context)
     const status = parts.lifecycle()
-    return sendWhole(context, JSON.stringify({ status }), 'application/json', status === 'ready' ? 200 : 503)
+    return sendWithLength(context, JSON.stringify({ status }), 'application/json', status === 'ready' ? 200 : 503)
   })
   routes.get('/metrics', async (context) => {
     if (accountForRoute(context).auth !== undefined) {
@@ -34,11 +34,16 @@ export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics:
 /** Sends all metrics in the text format of Prometheus. */
 export async function sendMetrics(context: Context<HttpEnv>, metrics: Metrics): Promise<Response> {
   accountForRoute(context)
-  return sendWhole(context, await metrics.text(), metrics.contentType)
+  return sendWithLength(context, await metrics.text(), metrics.contentType)
 }
 
 /** Sends a body with its length, so that HEAD has it too. */
-function sendWhole(context: Context<HttpEnv>, body: string, contentType: string, status: 200 | 503 = 200): Response {
+function sendWithLength(
+  context: Context<HttpEnv>,
+  body: string,
+  contentType: string,
+  status: 200 | 503 = 200,
+): Response {
   const length = String(Buffer.byteLength(body))
   return context.body(body, status, {
     'Content-Type': contentType,

@@ -22,12 +22,12 @@ export interface InstallerRouteParts extends Pick<PageParts, 'publicUrl' | 'auth
 export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
   routes.get('/install.sh', async (context) => {
-    const { installer, mirror } = await begin(context, parts)
+    const { installer, mirror } = await beginInstallerRequest(context, parts)
     return context.text(await installer.renderScript(mirror), 200, HEADERS)
   })
   for (const name of ARCHIVES) {
     routes.get(`/install/${name}`, async (context) => {
-      const { installer, mirror } = await begin(context, parts)
+      const { installer, mirror } = await beginInstallerRequest(context, parts)
       const archive = await installer.findArchive(name, mirror)
       if (archive === undefined) return await context.notFound()
       const headers = { ...HEADERS, 'Content-Type': 'application/gzip', 'Content-Length': String(archive.size) }
@@ -39,7 +39,10 @@ export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv>
   return routes
 }
 
-async function begin(context: Context<HttpEnv>, { publicUrl, authorityPem, ...parts }: InstallerRouteParts) {
+async function beginInstallerRequest(
+  context: Context<HttpEnv>,
+  { publicUrl, authorityPem, ...parts }: InstallerRouteParts,
+) {
   accountForRoute(context)
   const url = baseUrlOf(context, publicUrl)
   // Whoever sends this header changes only their own response.

@@ -83,7 +83,7 @@ export class Manual {
     return new Manual(root, [...OTHER_FILES, ...pages])
   }
 
-  /** Reads a file by its path below the root, such as `docs/limits.md`. Undefined unless it belongs to the documentation. */
+  /** Reads a file by its path below the root, such as `docs/limits.md`. Undefined if it is not in the manual. */
   async read(path: string): Promise<Buffer<ArrayBuffer> | undefined> {
     const [current = ''] = currentPath(path).split('#')
     if (!this.paths.includes(current)) return undefined

@@ -18,8 +18,8 @@ import { sendDocument } from '../responses/document-response.ts'
 import { moduleLocation } from '../responses/links.ts'
 
 const MEDIA_TYPE = 'application/gzip'
-/** Modules are sent when they are whole. */
-const RULES = { trustsBareRanges: true, mediaType: MEDIA_TYPE }
+/** A module archive is sent only once it is complete. */
+const RESPONSE_OPTIONS = { trustsBareRanges: true, mediaType: MEDIA_TYPE }
 
 /**
  * The module registry protocol, below its base path and the origin's host: `versions`, `download`, and the archive that
@@ -37,7 +37,7 @@ export function createModuleRegistryRoutes(parts: {
     accountForRoute(context)
     const result = await modules.describeVersions(
       viewOf(context),
-      moduleAddressOf(context),
+      parseRequestedModule(context),
       callOf(context, instanceId),
     )
     return sendDocument(context, { ...result, value: moduleVersionsDocument(result.value) })
@@ -45,9 +45,9 @@ export function createModuleRegistryRoutes(parts: {
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
     const exchange = accountForRoute(context)
-    const id = moduleIdOf(context)
+    const id = parseRequestedModuleVersion(context)
     const { value, outcome, reason } = await modules.locate(viewOf(context), id, callOf(context, instanceId))
-    const signed = signLink(context, scopeOf(id, value.digest))
+    const signed = signLink(context, formatLinkScope(id, value.digest))
     exchange.outcome = outcome
     if (reason !== undefined) exchange.error = reason
     return context.body(null, 204, {
@@ -59,51 +59,57 @@ export function createModuleRegistryRoutes(parts: {
 
   routes.get('/:hostname/:namespace/:name/:system/:version/archives/:digest/:filename', async (context) => {
     accountForRoute(context)
-    const id = moduleIdOf(context)
+    const id = parseRequestedModuleVersion(context)
     const digest = assertSha256(context.req.param('digest'))
-    const view = viewOf(context, scopeOf(id, digest))
+    const view = viewOf(context, formatLinkScope(id, digest))
     if (context.req.method === 'HEAD')
-      return headArchive(context, await modules.describeArchive(view, id, digest), RULES)
+      return headArchive(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
     const call = archiveCallOf(context, instanceId)
     const open = () => modules.openArchive(view, id, digest, call)
-    return sendArchive(context, await waitInSilence(context.env.incoming, open), RULES)
+    return sendArchive(context, await waitInSilence(context.env.incoming, open), RESPONSE_OPTIONS)
   })
 
   // Clients are sent here while the archive is being fetched.
   routes.get('/:hostname/:namespace/:name/:system/:version/archive/:filename', async (context) => {
     accountForRoute(context)
-    const id = moduleIdOf(context)
-    const view = viewOf(context, scopeOf(id, undefined))
+    const id = parseRequestedModuleVersion(context)
+    const view = viewOf(context, formatLinkScope(id, undefined))
     if (context.req.method !== 'HEAD') {
       const call = archiveCallOf(context, instanceId)
       const open = () => modules.openLatestArchive(view, id, call)
-      return sendArchive(context, await waitInSilence(context.env.incoming, open), RULES)
+      return sendArchive(context, await waitInSilence(context.env.incoming, open), RESPONSE_OPTIONS)
     }
     const record = await modules.find(view, id)
     const headers = { 'Content-Type': MEDIA_TYPE, 'Cache-Control': cacheControl(context, 'document') }
     if (record === undefined) return new Response(null, { headers })
-    return headArchive(context, await modules.describeArchive(view, id, record.state.digest), RULES)
+    return headArchive(context, await modules.describeArchive(view, id, record.state.digest), RESPONSE_OPTIONS)
   })
 
   return routes
 }
 
 /** What a link is signed for: one archive, or the one that is being fetched. */
-function scopeOf(id: ModuleId, digest: string | undefined): string {
+function formatLinkScope(id: ModuleId, digest: string | undefined): string {
   return `${formatModuleName(id)} ${digest ?? 'latest'}`
 }
 
-/** The module that the path names. Only what did parse gets into the log. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS` */
-function moduleAddressOf(context: Context<HttpEnv>): ModuleAddress {
+/**
+ * Only an address that parses is logged.
+ * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
+ */
+function parseRequestedModule(context: Context<HttpEnv>): ModuleAddress {
   const { hostname = '', namespace = '', name = '', system = '' } = context.req.param() as Record<string, string>
   const address = parseModuleAddress({ hostname, namespace, name, targetSystem: system })
   exchangeOf(context.env.incoming).fields.module = formatModuleAddress(address)
   return address
 }
 
-/** In whatever spelling the version is requested. @throws MirrorError as `moduleAddressOf` */
-function moduleIdOf(context: Context<HttpEnv>): ModuleId {
-  const address = moduleAddressOf(context)
+/**
+ * Accepts any spelling of the version.
+ * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
+ */
+function parseRequestedModuleVersion(context: Context<HttpEnv>): ModuleId {
+  const address = parseRequestedModule(context)
   const version = assertItemVersion('module', context.req.param('version') ?? '')
   exchangeOf(context.env.incoming).fields.version = version
   return { address, version }

@@ -21,9 +21,9 @@ import { archiveLink } from '../responses/links.ts'
 import { giveHeadStart } from './head-start.ts'
 import { answerPackageArchive, answerUncompressedCopy } from './package-archive.ts'
 
-/** Clients do not say their platform. Most run on the first one, or on the same machine as the mirror. */
+/** Clients do not report their platform. Most run on `linux_amd64`, or on the same machine as the mirror. */
 const LIKELY_PLATFORMS = ['linux_amd64', process.arch === 'arm64' ? 'linux_arm64' : 'linux_amd64']
-/** Left for the document itself. */
+/** The part of the deadline that is reserved for the response itself. */
 const RESERVE_MS = 500
 
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
@@ -56,7 +56,7 @@ export function createNetworkMirrorRoutes(
       if (acceptsOnlyH1(userAgent)) await ensureH1(providers, view, { address, version }, call)
       const result = await providers.listPackages(view, { address, version }, call)
       const signed = signLink(context, formatReleaseName({ address, version }))
-      // Another mirror would keep a copy as if it were the publisher's archive.
+      // Another mirror would cache an uncompressed copy as if it were the publisher's archive.
       const offered = call.hops.length === 0 ? copies : undefined
       const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
         const h1 = hashes.filter((hash) => hash.startsWith('h1:'))
@@ -70,8 +70,8 @@ export function createNetworkMirrorRoutes(
       if (copies) return sendDocument(context, document, undefined, ['User-Agent', HOPS_HEADER])
       return sendDocument(context, document, documents, ['User-Agent'])
     } catch (error) {
-      // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
-      // an empty document sends it on to the next source.
+      // A client with several sources queries all of them for its chosen version, and treats a 404 here as fatal. An
+      // empty response makes it try the next source.
       if (!isAbsence(error)) throw error
       exchange.error = error
       return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, documents)
@@ -96,15 +96,18 @@ export function createNetworkMirrorRoutes(
   return routes
 }
 
-/** Clients compute the `h1:` of the installed files anyway. A zip with directory entries has a second one, which they lock only if it is listed. */
+/**
+ * Clients compute the `h1:` of the installed files anyway. A zip with directory entries has a second `h1:`, which they
+ * lock only if it is listed.
+ */
 function withoutRedundantH1(hashes: readonly PackageHash[]): readonly PackageHash[] {
   const zh = hashes.filter((hash) => hash.startsWith('zh:'))
   return zh.length === 1 && hashes.length === 2 ? zh : hashes
 }
 
 /**
- * Caches the archives of a release for the platforms that are most likely requested, because `h1:` hashes are computed from
- * archives. Waits as long as the client can; what takes longer continues. A failure shows when the document is requested.
+ * Caches a release's archives for the most likely platforms, because `h1:` hashes are computed from archives. Waits as
+ * long as the client can, and lets slower downloads continue. A failure surfaces when the metadata is requested.
  */
 async function ensureH1(providers: Providers, view: View, id: ReleaseId, call: Call): Promise<void> {
   const { value: packages } = await providers.listPackages(view, id, call)

@@ -10,7 +10,10 @@ import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
 import { type ProviderRouteParts, packageIdOf } from '../requests/provider-request.ts'
 import { headArchive, sendArchive, sendArrivingArchive, wantsWhole } from '../responses/archive-response.ts'
 
-/** Serves GET and HEAD for the archive of one package, in any protocol. @throws MirrorError as `Providers.openArchive` */
+/**
+ * Serves GET and HEAD for the archive of one package, in any protocol.
+ * @throws the same errors as `providers.openArchive`
+ */
 export async function answerPackageArchive(
   context: Context<HttpEnv>,
   { providers, instanceId, delivery }: ProviderRouteParts,
@@ -21,18 +24,22 @@ export async function answerPackageArchive(
   exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
   const view = viewOf(context, formatReleaseName(id))
   const call = callOf(context, instanceId)
-  const rules = { trustsBareRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
-  if (context.req.method === 'HEAD') return headArchive(context, await providers.describeArchive(view, id, call), rules)
+  const options = { trustsBareRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
+  if (context.req.method === 'HEAD')
+    return headArchive(context, await providers.describeArchive(view, id, call), options)
   if (!wantsWhole(context))
-    return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), rules)
-  // To a client of HTTP/1.0 a response without a length ends where the connection does, well or badly.
+    return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), options)
+  // Without a length, an HTTP/1.0 client cannot distinguish a complete response from a dropped connection.
   const sized = incoming.httpVersion === '1.0'
   const { value, ...result } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
   if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...result, value }, mediaType)
-  return sendArchive(context, { ...result, value }, rules)
+  return sendArchive(context, { ...result, value }, options)
 }
 
-/** Serves GET and HEAD for the uncompressed copy of an archive. @throws MirrorError as `UncompressedArchives.open` */
+/**
+ * Serves GET and HEAD for the uncompressed copy of an archive.
+ * @throws the same errors as `copies.open`
+ */
 export async function answerUncompressedCopy(
   context: Context<HttpEnv>,
   copies: UncompressedArchives,
@@ -46,9 +53,11 @@ export async function answerUncompressedCopy(
   const call = callOf(context, instanceId)
   const { value, outcome } = await waitInSilence(incoming, () => copies.open(view, id, digest, call))
   const isStored = 'digest' in value
-  const rules = { trustsBareRanges: isStored }
+  const options = { trustsBareRanges: isStored }
   if (context.req.method !== 'HEAD')
-    return isStored ? sendArchive(context, { value, outcome }, rules) : sendArrivingArchive(context, { value, outcome })
+    return isStored
+      ? sendArchive(context, { value, outcome }, options)
+      : sendArrivingArchive(context, { value, outcome })
   await value[Symbol.asyncDispose]()
-  return headArchive(context, { value: isStored ? value : { digest: '', size: undefined }, outcome }, rules)
+  return headArchive(context, { value: isStored ? value : { digest: '', size: undefined }, outcome }, options)
 }

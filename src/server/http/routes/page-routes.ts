@@ -39,7 +39,7 @@ export interface Visitor {
   readonly nextQuery?: string
 }
 
-/** A visit of the catalog or the manual. */
+/** A request for a page of the catalog or the manual. */
 export interface BrowseVisit extends PageVisit {
   /** As requested, still percent-encoded. Only its path and query count. */
   readonly url: URL
@@ -71,9 +71,9 @@ export interface PageParts {
   readonly manual: Manual
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
-  /** The certificate that clients must trust (PEM), if the mirror made it itself. */
+  /** The CA certificate that clients must trust (PEM), if the mirror created it. */
   readonly authorityPem: () => string | undefined
-  /** The same with the public roots. */
+  /** That CA certificate, together with the public roots. */
   readonly readAuthorityBundle: () => Promise<string | undefined>
   readonly publicUrl: string | undefined
 }
@@ -98,7 +98,7 @@ export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
   routes.use('/browse/modules/:host/*', limitViews())
   routes.get('/browse/*', async (context) => {
     accountForRoute(context)
-    return sendHtml(context, await (await parts.pages()).catalog(browseVisitOf(context, parts)))
+    return sendHtml(context, await (await parts.pages()).catalog(toBrowsePageRequest(context, parts)))
   })
   for (const route of ['/docs/*', ...OTHER_FILES.map((path) => `/${path}`)]) {
     routes.get(route, (context) => {
@@ -116,7 +116,7 @@ async function sendManual(context: Context<HttpEnv>, parts: PageParts): Promise<
   if (isBrowser(context)) {
     const current = path === 'docs' ? 'docs/' : currentPath(path)
     if (current !== path) return redirectBrowser(context, parts, current)
-    const page = await (await parts.pages()).manual(path, browseVisitOf(context, parts))
+    const page = await (await parts.pages()).manual(path, toBrowsePageRequest(context, parts))
     if (page !== undefined) return sendHtml(context, page, vary)
   }
   const file = await parts.manual.read(path === 'docs/' ? 'README.md' : path)
@@ -132,7 +132,7 @@ export function redirectBrowser(context: Context<HttpEnv>, { publicUrl }: PagePa
   return sendText(context, '', { Location: baseUrlOf(context, publicUrl).href + path, Vary: 'Accept' }, 302)
 }
 
-/** The response for a failed request. With a 401 or a failed sign-in, a browser gets a page that says how to sign in. */
+/** Responds to a failed request. After a 401 or a failed sign-in, a browser gets a page on how to sign in. */
 export async function sendError(context: Context<HttpEnv>, parts: PageParts, error: unknown): Promise<Response> {
   const exchange = exchangeOf(context.env.incoming)
   const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, exchange)
@@ -170,7 +170,7 @@ export function isBrowser(context: Context<HttpEnv>): boolean {
 
 /** Sends the setup page; with `wrongPath` as a 404. HEAD gets the same headers. */
 export async function sendPage(context: Context<HttpEnv>, parts: PageParts, wrongPath?: WrongPath): Promise<Response> {
-  const page = (await parts.pages()).setup({ ...visitOf(context, parts), ...(wrongPath && { wrongPath }) })
+  const page = (await parts.pages()).setup({ ...toPageRequest(context, parts), ...(wrongPath && { wrongPath }) })
   if (wrongPath === undefined) return sendHtml(context, page)
   return sendHtml(context, { ...page, status: 404 }, { Vary: 'Accept', 'Terramirror-Cache': 'negative' })
 }
@@ -197,7 +197,7 @@ export function reportError(incoming: IncomingMessage, error: unknown): ReturnTy
   return { ...(JSON.parse(body) as ErrorDocument), status }
 }
 
-function visitOf(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
+function toPageRequest(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
   const { auth, fields, caller } = exchangeOf(context.env.incoming)
   const visitor = {
     caller: fields.caller,
@@ -207,9 +207,9 @@ function visitOf(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit
   return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && visitor }
 }
 
-function browseVisitOf(context: Context<HttpEnv>, parts: PageParts): BrowseVisit {
+function toBrowsePageRequest(context: Context<HttpEnv>, parts: PageParts): BrowseVisit {
   const report = (error: unknown) => reportError(context.env.incoming, error)
-  return { ...visitOf(context, parts), url: new URL(context.req.url), report }
+  return { ...toPageRequest(context, parts), url: new URL(context.req.url), report }
 }
 
 function sendPem(context: Context<HttpEnv>, name: string, pem: string | undefined): Response | Promise<Response> {
@@ -220,7 +220,7 @@ function sendPem(context: Context<HttpEnv>, name: string, pem: string | undefine
   })
 }
 
-/** Sends a body that browsers neither store nor take for another type. */
+/** Sends a body that browsers neither cache nor MIME-sniff. */
 export function sendText(
   context: Pick<Context, 'body'>,
   body: string | Buffer<ArrayBuffer>,

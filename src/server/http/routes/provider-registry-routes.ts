@@ -12,9 +12,9 @@ import { downloadLinks } from '../responses/links.ts'
 import { answerPackageArchive } from './package-archive.ts'
 
 /**
- * The provider registry protocol, below its base path and the origin's host: `versions`, the details of a version,
- * `download`, and what download documents point to: archives, SHA256SUMS and signatures. `hashes` is our own addition, for
- * `terramirror lock`.
+ * The provider registry protocol, below its base path and the origin's host: `versions`, version details, `download`,
+ * and the files that download metadata links to (archives, SHA256SUMS and signatures). `hashes` is our own addition,
+ * for `terramirror lock`.
  */
 export function createProviderRegistryRoutes(
   parts: ProviderRouteParts & { readonly publicUrl: string | undefined },
@@ -33,7 +33,7 @@ export function createProviderRegistryRoutes(
   })
 
   routes.get('/:hostname/:namespace/:type/:version', async (context) => {
-    // The first question to a network mirror, whose base URL was set to that of this protocol: it is told the right one.
+    // The client uses this protocol's base URL as a network mirror. The 404 names the correct URL.
     if (context.req.param('version') === 'index.json') return context.notFound()
     accountForRoute(context)
     return sendDocument(
@@ -48,8 +48,8 @@ export function createProviderRegistryRoutes(
     const result = await providers.getDownload(viewOf(context), id, callOf(context, instanceId))
     const { document, signingKeys, packages, checksums } = result.value
     const { archive, sums, signature } = downloadLinks(id, checksums, signLink(context, formatReleaseName(id)))
-    const complete = (link: string): string => completeLink(context, publicUrl, link)
-    const links = { archive: complete(archive), sums: complete(sums), signature: complete(signature) }
+    const toAbsolute = (link: string): string => completeLink(context, publicUrl, link)
+    const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
     return sendDocument(context, { ...result, value: downloadDocument(document, { links, signingKeys, packages }) })
   })
 

@@ -40,7 +40,7 @@ interface ReleaseRequest {
   readonly filename: string | undefined
 }
 
-/** The makers' release sites, each below its own host and path, so that existing installers only need another base URL. */
+/** Mirrors each vendor's release site below its host and path, so existing installers need only a new base URL. */
 export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
   for (const program of Object.values(PROGRAMS)) {
@@ -58,7 +58,7 @@ export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
     exchange.fields.program = formatProviderAddress(program.address)
     if (version !== undefined) {
       exchange.fields.version = version
-      return await answerRelease(context, { program, version, filename }, parts)
+      return await serveRelease(context, { program, version, filename }, parts)
     }
     const result = await parts.providers.listVersions(
       viewOf(context),
@@ -73,7 +73,7 @@ export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
   return routes
 }
 
-async function answerRelease(
+async function serveRelease(
   context: Context<HttpEnv>,
   { program, version, filename }: ReleaseRequest,
   parts: ProviderRouteParts,
@@ -107,7 +107,7 @@ async function answerRelease(
   return sendLinks(context, { ...result, value: [sums, sums + program.signatureSuffixes[0], ...archives] })
 }
 
-/** HashiCorp's `index.json` of one version. It keeps the maker's URLs, because installers replace that host themselves. */
+/** HashiCorp's `index.json` for one version. It keeps the vendor's URLs, because installers replace the host. */
 function versionIndex(program: Program, version: Version, platforms: readonly Platform[]) {
   const { name, site, signatureSuffixes } = program
   const shasums = checksumsName(program, version)

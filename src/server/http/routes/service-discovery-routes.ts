@@ -32,13 +32,12 @@ export interface ServiceDiscoveryParts {
 }
 
 /**
- * Service discovery for source addresses that begin with the mirror's own host: both services are those of
- * `findOwnOrigin`. 404 if that origin is not served and there is no login, which tells clients that the host has no services.
- *
- * Below the name of an origin, the same document leads to the services of that origin, for tools that take one registry URL.
- * It is the same for every host name, so that no one learns from it which origins are served.
- *
- * The client profile does tell that, so it needs credentials like any other metadata.
+ * Service discovery for source addresses that begin with the mirror's own host. Both services point to the origin from
+ * `resolveImplicitOrigin`. If that origin is not served and there is no login, a 404 tells clients that the host has no
+ * services.
+ * Below an origin's name, the discovery document points to that origin's services, for tools that take one registry
+ * URL. It is served for every host name, so it does not reveal which origins exist. The client profile does, so it
+ * needs credentials like any other metadata.
  */
 export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono<HttpEnv> {
   const { everything, originOf, publicUrl } = parts
@@ -50,12 +49,12 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono
     const origin = originOf(context.env.incoming)
     if (login && !everything.allowsOrigin(origin)) return sendDocument(context, { value: login, outcome: 'hit' })
     assertOriginAllowed(everything, origin)
-    return sendServices(context, origin, rootFor(context, { publicUrl, relative: '../' }), login)
+    return sendServices(context, origin, getMirrorRootLink(context, { publicUrl, relative: '../' }), login)
   })
   routes.get('/:hostname/.well-known/terraform.json', (context) => {
     accountForRoute(context)
     const origin = parseHostname(context.req.param('hostname'))
-    return sendServices(context, origin, rootFor(context, { publicUrl, relative: '../../' }))
+    return sendServices(context, origin, getMirrorRootLink(context, { publicUrl, relative: '../../' }))
   })
   routes.get(`/${CLIENT_PROFILE_PATH}`, (context) => {
     accountForRoute(context)
@@ -94,10 +93,10 @@ function sendServices(context: Context<HttpEnv>, origin: Hostname, root: string,
 }
 
 /**
- * How a client gets from the discovery document to the root of the mirror. Terraform and OpenTofu resolve relative paths,
- * which also work behind a path prefix. Other tools, such as Terragrunt and Renovate, only put a path behind the host.
+ * The link from the discovery document to the mirror's root. Terraform and OpenTofu resolve relative paths, which also
+ * work behind a path prefix. Other tools, such as Terragrunt and Renovate, only append a path to the host.
  */
-function rootFor(
+function getMirrorRootLink(
   context: Context<HttpEnv>,
   { publicUrl, relative }: { publicUrl: string | undefined; relative: string },
 ): string {

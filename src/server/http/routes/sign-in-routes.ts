@@ -12,7 +12,7 @@ export interface SignInRouteParts extends PageParts {
   readonly sessions: Sessions
 }
 
-/** How a browser signs in to the catalog and the manual: with a token in its password dialog, or at the OIDC provider. */
+/** Signs browsers in to the catalog and the manual, with a token in the password dialog or at the OIDC provider. */
 export function createSignInRoutes(parts: SignInRouteParts): Hono<HttpEnv> {
   const { browserLogin, sessions, publicUrl } = parts
   const routes = new Hono<HttpEnv>()

@@ -4,10 +4,13 @@ import type { HttpEnv } from '../requests/exchange.ts'
 
 const MAX_VIEWS = 8
 const MAX_WAIT_MS = 20_000
-/** A browser that stops reading must not keep its place. */
+/** A browser that stops reading must not keep its slot. */
 const MAX_SEND_MS = 60_000
 
-/** Limits the pages that are being rendered or sent, because each can take megabytes. @throws MirrorError `OVERLOADED` */
+/**
+ * Limits the pages that are being rendered or sent, because each can take megabytes.
+ * @throws MirrorError `OVERLOADED`
+ */
 export function limitViews(): MiddlewareHandler<HttpEnv> {
   const views = new Budget({ name: 'pages of modules', total: MAX_VIEWS, maxWaitMs: MAX_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {

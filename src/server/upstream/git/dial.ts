@@ -8,7 +8,7 @@ import type { TrustedRoots } from '../trusted-roots.ts'
 /** Opens a plain TCP connection to the host and port of a URL. Fails with `AddressRefused` or with Node's own error. */
 export type Dial = (url: URL) => Promise<Socket>
 
-/** How an origin's connections are made; as `DispatcherOptions`. */
+/** How to connect for an origin. The fields are the same as in `OriginConnectionPoolOptions`. */
 export interface DialOptions {
   readonly hostname: string
   readonly address: { readonly host: string; readonly port: number } | undefined
@@ -27,7 +27,7 @@ export function createDial(options: DialOptions): Dial {
     const address = authorityOf(url) === parseAuthority(options.hostname) ? options.address : undefined
     const proxy = address === undefined ? options.proxies.find(url) : undefined
     if (proxy === undefined) return await dialGuarded(url, address, options)
-    if (proxy.kind === 'http') return await dialThrough(proxy, url, options)
+    if (proxy.kind === 'http') return await dialThroughProxy(proxy, url, options)
     const destination = { host: bareHostname(url), port: Number(url.port || 443) }
     return await connectThroughSocks(proxy, destination, options.connectTimeoutMs)
   }
@@ -48,7 +48,7 @@ async function dialGuarded(url: URL, address: DialOptions['address'], options: D
   return await promise
 }
 
-async function dialThrough(proxy: HttpProxy, url: URL, { roots, connectTimeoutMs }: DialOptions): Promise<Socket> {
+async function dialThroughProxy(proxy: HttpProxy, url: URL, { roots, connectTimeoutMs }: DialOptions): Promise<Socket> {
   const { buildConnector, Client } = await import('undici')
   const secureContext = roots.find(proxy.authority)
   const connect = buildConnector({

@@ -25,14 +25,17 @@ export interface GitCommandOptions extends GitContext {
   readonly onMessages?: (stderr: string) => void
 }
 
-/** The context for a command in a bare repository. Git 3 uses one only if it is named, and then searches no parent directory. */
+/**
+ * The context for a command in a bare repository. Git 3 uses a bare repository only if `GIT_DIR` names it, and then
+ * searches no parent directory.
+ */
 export function inRepository(gitDir: string, env: Environment): GitContext {
   return { cwd: gitDir, env: { ...env, GIT_DIR: '.' } }
 }
 
 /**
  * Runs `git` and returns its output.
- * @throws GitFailed; the reason of `signal`; MirrorError as `GitProcess.exit`
+ * @throws GitFailed, the reason of `signal`, or the same errors as `GitProcess.exit`
  */
 export async function runGit(
   args: readonly string[],
@@ -49,12 +52,12 @@ export async function runGit(
 }
 
 async function readAll(output: AsyncIterable<Buffer>): Promise<Buffer> {
-  const pieces: Buffer[] = []
+  const chunks: Buffer[] = []
   let length = 0
   for await (const bytes of output) {
     length += bytes.length
     if (length > MAX_OUTPUT) throw new GitFailed('its output is too long')
-    pieces.push(bytes)
+    chunks.push(bytes)
   }
-  return Buffer.concat(pieces)
+  return Buffer.concat(chunks)
 }

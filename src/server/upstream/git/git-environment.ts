@@ -23,10 +23,10 @@ export interface GitEnvironmentParts {
 }
 
 /**
- * Harmless faults in old histories: authors and dates in forms that git no longer writes. A plain clone ignores them too.
- * A repository with any other fault is rejected.
+ * Harmless defects in old histories, such as authors and dates in formats that git no longer writes. A plain clone
+ * ignores them too. A repository with any other defect is rejected.
  */
-const HARMLESS_FAULTS = [
+const IGNORED_FSCK_ERRORS = [
   'missingTaggerEntry',
   'zeroPaddedFilemode',
   'zeroPaddedDate',
@@ -46,7 +46,7 @@ const HARMLESS_FAULTS = [
 /** How git checks and stores the objects that it fetches. */
 export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[] = [
   ['fetch.fsckObjects', 'true'],
-  ...HARMLESS_FAULTS.map((fault) => [`fetch.fsck.${fault}`, 'ignore'] as const),
+  ...IGNORED_FSCK_ERRORS.map((fault) => [`fetch.fsck.${fault}`, 'ignore'] as const),
   ['fetch.recurseSubmodules', 'false'],
   ['submodule.recurse', 'false'],
   // Keep objects in packs. One file for each of millions of objects could use up the inodes of the disk.
@@ -63,9 +63,9 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
 ]
 
 /**
- * Creates all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
- * hook, filter, helper or prompt, speaks only https and ssh, and connects only through our proxy. Secrets are in files of
- * the directory (mode 0600) and in the environment, never in arguments.
+ * Creates the complete environment of `git` for one fetch. Git reads no system or user configuration, runs no hook,
+ * filter, helper or prompt, uses only https and ssh, and connects only through our proxy. Secrets are in files in the
+ * directory (mode 0600) and in the environment, never in arguments.
  */
 export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
   const { directory, proxy } = parts
@@ -163,7 +163,7 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
     await copyKey(host, sshKeyFile, key)
     const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []
     lines.push(`Match originalhost ${name.replace(/^\[|\]$/g, '')} exec "test %p = ${port}"`)
-    lines.push(`  IdentityFile "${percent(key)}"`, `  UserKnownHostsFile "${percent(knownHostsFile)}"`)
+    lines.push(`  IdentityFile "${escapePercent(key)}"`, `  UserKnownHostsFile "${escapePercent(knownHostsFile)}"`)
   }
   return [
     ...lines,
@@ -183,7 +183,7 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
     '  PreferredAuthentications publickey',
     '  ServerAliveInterval 15',
     '  ServerAliveCountMax 4',
-    `  ProxyCommand ${percent(shellQuote(process.execPath))} ${percent(shellQuote(connect))} %h %p`,
+    `  ProxyCommand ${escapePercent(shellQuote(process.execPath))} ${escapePercent(shellQuote(connect))} %h %p`,
     '',
   ].join('\n')
 }
@@ -200,6 +200,6 @@ async function copyKey(host: string, from: string, to: string): Promise<void> {
 }
 
 /** Escapes percent signs for ssh. */
-function percent(text: string): string {
+function escapePercent(text: string): string {
   return text.replaceAll('%', '%%')
 }

@@ -5,19 +5,18 @@ import { GitFailed } from './git-command.ts'
 
 const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
 
-/** What git says if it cannot write for lack of space. */
 export const DISK_FULL = /no space left on device|disk quota exceeded|out of diskspace/i
 
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
-type Explain = (place: { host: string; upstreamUrl: string }, said: string) => MirrorError
+type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string) => MirrorError
 
-/** Messages of git and their meanings. The first match counts. */
-const MEANINGS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
+/** Git's error messages, and the errors that they map to. The first match wins. */
+const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
   [
     DISK_FULL,
-    (place) =>
-      new MirrorError('STORAGE_FULL', `Cannot fetch ${place.upstreamUrl}: the disk is full.`, { operation: 'fetch' }),
+    (fields) =>
+      new MirrorError('STORAGE_FULL', `Cannot fetch ${fields.upstreamUrl}: the disk is full.`, { operation: 'fetch' }),
   ],
   [
     /cannot run ssh|\bssh: (?:command )?not found/i,
@@ -25,54 +24,62 @@ const MEANINGS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
   ],
   [
     /protocol .* (?:not supported|disabled)|transport .* not allowed/i,
-    (place, said) =>
-      new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${place.upstreamUrl}: only https and ssh are allowed`, {
-        ...place,
-        reason: said,
+    (fields, gitMessage) =>
+      new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${fields.upstreamUrl}: only https and ssh are allowed`, {
+        ...fields,
+        reason: gitMessage,
       }),
   ],
   [
     /alternate disabled/i,
-    (place) => {
+    (fields) => {
       const reason = 'its objects are in another repository (http-alternates), which is not supported'
-      return new MirrorError('UPSTREAM_REFUSED', `Refused to fetch ${place.upstreamUrl}: ${reason}`, {
-        ...place,
+      return new MirrorError('UPSTREAM_REFUSED', `Refused to fetch ${fields.upstreamUrl}: ${reason}`, {
+        ...fields,
         reason,
       })
     },
   ],
   [
     /host key verification failed|no .* host key is known/i,
-    (place, said) =>
+    (fields, gitMessage) =>
       new MirrorError(
         'UPSTREAM_TLS',
-        `the ssh host key of ${place.host} is not known: ${said}. Add it to the file that hosts.${place.host}.knownHostsFile names`,
-        place,
+        `the ssh host key of ${fields.host} is not known: ${gitMessage}. Add it to the file that hosts.${fields.host}.knownHostsFile names`,
+        fields,
       ),
   ],
   [
     /certificate|self.signed|unknown ca/i,
-    (place, said) =>
+    (fields, gitMessage) =>
       new MirrorError(
         'UPSTREAM_TLS',
-        `The certificate of ${place.host} is not trusted: ${tlsReason(said)} (${place.upstreamUrl}). If a private CA issued it, set hosts.${place.host}.caFile or upstream.caFile to that CA`,
-        place,
+        `The certificate of ${fields.host} is not trusted: ${tlsReason(gitMessage)} (${fields.upstreamUrl}). If a private CA issued it, set hosts.${fields.host}.caFile or upstream.caFile to that CA`,
+        fields,
       ),
   ],
   [
     /permission denied|could not read (?:user|pass)|authentication failed|error: 40[13]|access denied/i,
-    (place, said) =>
-      status(place, 401, `${said}; set or check the credentials in hosts.${place.host} of the configuration`),
+    (fields, gitMessage) =>
+      statusError(
+        fields,
+        401,
+        `${gitMessage}; set or check the credentials in hosts.${fields.host} of the configuration`,
+      ),
   ],
-  [NOT_FOUND, (place, said) => status(place, 404, said)],
-  [/error: (5\d\d)/i, (place, said) => status(place, Number(/error: (5\d\d)/i.exec(said)?.[1] ?? 502), said)],
+  [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
+  [
+    /error: (5\d\d)/i,
+    (fields, gitMessage) => statusError(fields, Number(/error: (5\d\d)/i.exec(gitMessage)?.[1] ?? 502), gitMessage),
+  ],
   [
     /could not resolve|connection|timed out|hung up|early eof|rpc failed|unreachable|too slow|ssl|tls|disconnect/i,
-    (place, said) => new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${place.upstreamUrl}: ${said}`, place),
+    (fields, gitMessage) =>
+      new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${fields.upstreamUrl}: ${gitMessage}`, fields),
   ],
 ]
 
-/** GitHub words its limit for anonymous clients like this, and returns 200. */
+/** "temporarily limiting" is GitHub's message for anonymous clients, which it sends with status 200. */
 const RATE_LIMIT = /error: 429|http 429|too many requests|rate limit|temporarily limiting/i
 
 /** The HTTP status if git failed because the host limits our requests. */
@@ -93,27 +100,34 @@ export function isNotFound(error: unknown): boolean {
   return error instanceof GitFailed && NOT_FOUND.test(withoutNames(error.stderr))
 }
 
-/** Turns any error of a fetch into a `MirrorError` where possible. `refusal` is why our proxy rejected a connection: git only knows that it did. */
-export function gitError(error: unknown, url: URL, refusal: MirrorError | undefined): unknown {
+/**
+ * Converts the error of a fetch to a `MirrorError` where possible. `proxyError` is why our proxy rejected a connection,
+ * which git does not know.
+ */
+export function gitError(error: unknown, url: URL, proxyError: MirrorError | undefined): unknown {
   if (isMirrorError(error) || !(error instanceof GitFailed)) return error
-  if (refusal !== undefined) return refusal
-  const place = placeOf(url)
-  const said = firstComplaint(error.stderr)
+  if (proxyError !== undefined) return proxyError
+  const fields = placeOf(url)
+  const gitMessage = firstComplaint(error.stderr)
   const plain = withoutNames(error.stderr)
-  const explain = MEANINGS.find(([pattern]) => pattern.test(plain))?.[1]
-  if (explain !== undefined) return explain(place, said)
-  const message = `the repository ${place.upstreamUrl} cannot be fetched: ${said}`
-  return new MirrorError('UPSTREAM_INVALID', message, { ...place, reason: said }, error)
+  const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]
+  if (explain !== undefined) return explain(fields, gitMessage)
+  const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
+  return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, error)
 }
 
-function status(place: { host: string; upstreamUrl: string }, upstreamStatus: number, said: string): MirrorError {
-  const message = `the repository ${place.upstreamUrl} cannot be fetched: ${said}`
-  return new MirrorError('UPSTREAM_STATUS', message, { ...place, upstreamStatus })
+function statusError(
+  fields: { host: string; upstreamUrl: string },
+  upstreamStatus: number,
+  gitMessage: string,
+): MirrorError {
+  const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
+  return new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus })
 }
 
 /** Git's CA file is a temporary copy, so its path would mislead. */
-function tlsReason(said: string): string {
-  return said.replace(/^fatal: unable to access '.*?': /, '').replace(/\.? \(?CAfile: .*/, '')
+function tlsReason(gitMessage: string): string {
+  return gitMessage.replace(/^fatal: unable to access '.*?': /, '').replace(/\.? \(?CAfile: .*/, '')
 }
 
 /** Removes names that others chose, because a repository may be called `certificate-not-found`. */
@@ -124,7 +138,7 @@ function withoutNames(stderr: string): string {
     .replaceAll(/\brefs\/\S+/g, '')
 }
 
-/** The most telling line, in plain characters. Without URLs, because they may contain secrets. */
+/** The most informative line, in printable ASCII. URLs are removed, because they may contain secrets. */
 export function firstComplaint(stderr: string): string {
   const lines = stderr.split('\n').map((line) => line.trim())
   const line =

@@ -20,14 +20,14 @@ export interface FetchParts {
   readonly signal: AbortSignal
 }
 
-const WANTED = 'refs/terramirror/wanted'
+const FETCHED_REF = 'refs/terramirror/wanted'
 /** All branches and tags, as in a clone. */
 const ALL_REFS = ['+refs/heads/*:refs/heads/*', '+refs/tags/*:refs/tags/*']
 
 /**
- * Fetches the commit that a source names into a new bare repository: only this commit if the server supports that, else
- * the whole history.
- * @throws GitFailed; MirrorError `UPSTREAM_INVALID` if the repository does not have the commit; the reason of the signal
+ * Fetches a source's commit into a new bare repository. The fetch is shallow if the server supports that, and has the
+ * whole history otherwise.
+ * @throws GitFailed, the reason of the signal, or MirrorError `UPSTREAM_INVALID` if the commit does not exist
  */
 export async function fetchCommit(source: GitSource, { gitDir, env, signal }: FetchParts): Promise<FetchedCommit> {
   const git = async (...args: string[]): Promise<string> =>
@@ -35,16 +35,16 @@ export async function fetchCommit(source: GitSource, { gitDir, env, signal }: Fe
   const { name, commit, moving, format } = await resolveRef(source, { cwd: dirname(gitDir), env, signal })
   await git('init', '--quiet', '--bare', '--template=', `--object-format=${format}`)
   const fetch = (...args: string[]) => git('fetch', '--quiet', '--no-tags', '--no-write-fetch-head', ...args)
-  const alone = commit !== undefined && (await fetchAlone(source, `+${name}:${WANTED}`, fetch))
-  if (!alone) await fetch('--', source.url.href, ...ALL_REFS)
+  const isShallow = commit !== undefined && (await fetchShallow(source, `+${name}:${FETCHED_REF}`, fetch))
+  if (!isShallow) await fetch('--', source.url.href, ...ALL_REFS)
   // The ref may have moved since it was listed, so the fetched commit counts.
-  const found = alone ? await findCommit(git, [WANTED]) : await findCommit(git, [commit, source.ref, name])
+  const found = isShallow ? await findCommit(git, [FETCHED_REF]) : await findCommit(git, [commit, source.ref, name])
   if (found === undefined) throw unknownRef(source.url, source.ref)
   return { gitDir, commit: found, moving }
 }
 
 /** Fetches one commit without its history. False if the server does not support that. */
-async function fetchAlone(
+async function fetchShallow(
   { url }: GitSource,
   refspec: string,
   fetch: (...args: string[]) => Promise<string>,
@@ -53,13 +53,13 @@ async function fetchAlone(
     await fetch('--depth=1', '--', url.href, refspec)
     return true
   } catch (error) {
-    if (error instanceof GitFailed && CANNOT_ALONE.test(error.stderr)) return false
+    if (error instanceof GitFailed && SHALLOW_UNSUPPORTED.test(error.stderr)) return false
     throw error
   }
 }
 
 /** What git reports if a server has no shallow clones, or gives out commits only by the names of refs. */
-const CANNOT_ALONE = /shallow|unadvertised|not our ref|no such remote ref|couldn't find remote ref/i
+const SHALLOW_UNSUPPORTED = /shallow|unadvertised|not our ref|no such remote ref|couldn't find remote ref/i
 
 /** The id of the first name that is a commit in the local repository. */
 async function findCommit(

@@ -19,17 +19,16 @@ export function listAuthorizations(host: string, credentials: GitCredentials | u
   return [formatBasic(login), ...(credentials?.token === undefined ? [] : [`Bearer ${credentials.token}`])]
 }
 
-/** Bitbucket Cloud requires one name for a user's API token and another for access tokens. The last name is GitHub's. */
+/** Bitbucket Cloud requires different user names for API tokens and access tokens. The default is GitHub's. */
 function tokenUser(host: string, token: string): string {
   if (host === 'bitbucket.org') return token.startsWith('ATAT') ? 'x-bitbucket-api-token-auth' : 'x-token-auth'
   return 'x-access-token'
 }
 
 /**
- * Changes an environment so that git sends a login with every request to the host of `url`. By itself, git sends it only
- * after a 401, which public repositories never return, and hosts allow anonymous clients far fewer requests.
- *
- * Git would also send it to any host that a redirect leads to, so this environment can connect to no other host.
+ * Returns an environment in which git sends a login with every request to the host of `url`. By default, git sends it
+ * only after a 401, which public repositories never return, and hosts allow anonymous clients far fewer requests. Git
+ * would also send the login to the target of a redirect, so this environment can connect to no other host.
  */
 export async function withLogin(
   env: Environment,

@@ -63,7 +63,10 @@ export class GitObjects implements AsyncDisposable {
     return new Map([...settings.values()].flatMap(({ path, url }) => (path && url ? [[path, url] as const] : [])))
   }
 
-  /** The bytes of a file. Reads run one after the other. @throws MirrorError `MODULE_INVALID`, `GIT_UNAVAILABLE`; the reason of the signal */
+  /**
+   * The bytes of a file. Reads run sequentially.
+   * @throws MirrorError `MODULE_INVALID`, `GIT_UNAVAILABLE`, or the reason of the signal
+   */
   async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
     this.#reader ??= startGit(['cat-file', '--batch'], this.#options).then((git) => new BlobReader(git))
     yield* (await this.#reader).read(id, size)
@@ -76,9 +79,9 @@ export class GitObjects implements AsyncDisposable {
 
   async #link(path: string, id: string, size: number): Promise<SourceEntry<GitPlace>> {
     if (size > MAX_TARGET_BYTES) throw invalidModule('the target of a link is too long')
-    const pieces: Uint8Array[] = []
-    for await (const bytes of this.read(id, size)) pieces.push(bytes)
-    return { kind: 'link', path, target: decode(Buffer.concat(pieces)), from: 'folder' }
+    const chunks: Uint8Array[] = []
+    for await (const bytes of this.read(id, size)) chunks.push(bytes)
+    return { kind: 'link', path, target: decode(Buffer.concat(chunks)), from: 'folder' }
   }
 }
 
@@ -86,16 +89,16 @@ export class GitObjects implements AsyncDisposable {
 class BlobReader implements AsyncDisposable {
   readonly #git: GitProcess
   #rest: Buffer = Buffer.alloc(0)
-  #turn: Promise<unknown> = Promise.resolve()
+  #previousRead: Promise<unknown> = Promise.resolve()
 
   constructor(git: GitProcess) {
     this.#git = git
   }
 
   async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
-    const before = this.#turn
+    const before = this.#previousRead
     const { promise, resolve } = Promise.withResolvers<void>()
-    this.#turn = promise
+    this.#previousRead = promise
     await before
     let left = size + 1
     try {
@@ -132,7 +135,7 @@ class BlobReader implements AsyncDisposable {
     if (line !== `${id} blob ${size}`) throw invalidModule('an object is missing in its repository')
   }
 
-  async #take(most: number): Promise<Buffer> {
+  async #take(maxBytes: number): Promise<Buffer> {
     if (this.#rest.length === 0) {
       const { value, done } = await this.#git.output.next()
       if (done === true) {
@@ -142,7 +145,7 @@ class BlobReader implements AsyncDisposable {
       }
       this.#rest = value
     }
-    const taken = this.#rest.subarray(0, most)
+    const taken = this.#rest.subarray(0, maxBytes)
     this.#rest = this.#rest.subarray(taken.length)
     return taken
   }

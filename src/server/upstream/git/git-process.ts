@@ -11,10 +11,10 @@ const NOT_EXECUTABLE = 126
 const NOT_FOUND = 127
 
 const launcher = new Launcher({ idleMs: 60_000, replyMs: 30_000 })
-/** Every git of this process. Callers have lower limits of their own, so that one kind of work cannot take all of it. */
+/** The limit for all git processes. Callers have lower limits, so that one kind of work cannot use it up. */
 const commands = new Budget({ name: 'git commands', total: 128, maxWaitMs: 60_000 })
-const VERSION_MS = 30_000
-/** By `PATH`, which decides which git runs. Failures are not kept, so installing git needs no restart. */
+const VERSION_CHECK_TIMEOUT_MS = 30_000
+/** Keyed by `PATH`, which selects the git binary. Failures are not cached, so installing git needs no restart. */
 const versionChecks = new Map<string | undefined, Promise<void>>()
 
 type GitOptions = GitContext & { readonly signal: AbortSignal }
@@ -24,8 +24,8 @@ export interface GitProcess extends AsyncDisposable {
   /** Its standard output, which is complete only if `exit` says so. @throws the reason of the signal */
   readonly output: AsyncIterableIterator<Buffer>
   /**
-   * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed from outside; the
-   * reason of the signal
+   * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed
+   *   externally, or the reason of the signal
    */
   readonly exit: Promise<GitExit>
   /** Writes to its standard input. */
@@ -35,8 +35,9 @@ export interface GitProcess extends AsyncDisposable {
 }
 
 /**
- * Starts `git`, which `signal` kills. The caller disposes of it.
- * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is missing or too old, `GIT_UNAVAILABLE`, `OVERLOADED`; the reason of `signal`
+ * Starts `git`, which `signal` kills. The caller must dispose of it.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is missing or too old, `GIT_UNAVAILABLE`, `OVERLOADED`, or the
+ *   reason of `signal`
  */
 export async function startGit(args: readonly string[], options: GitOptions): Promise<GitProcess> {
   const { env, signal } = options
@@ -50,10 +51,14 @@ export async function startGit(args: readonly string[], options: GitOptions): Pr
   return await launch(args, options)
 }
 
-/** An old git would run without its sandbox, and say nothing. */
+/** An old git would silently run without its sandbox. */
 async function checkVersion(PATH: string | undefined): Promise<void> {
   const env = PATH === undefined ? {} : { PATH }
-  await using git = await launch(['--version'], { cwd: '/', env, signal: AbortSignal.timeout(VERSION_MS) })
+  await using git = await launch(['--version'], {
+    cwd: '/',
+    env,
+    signal: AbortSignal.timeout(VERSION_CHECK_TIMEOUT_MS),
+  })
   git.end()
   const [output] = await Promise.all([text(git.output), git.exit])
   const problem = findGitVersionProblem(output)
@@ -84,7 +89,7 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
   return { output: output[Symbol.asyncIterator](), exit, write, end, [Symbol.asyncDispose]: dispose }
 }
 
-/** Callers take a git that fails for a sign of a damaged or empty repository. These ends are not. */
+/** Callers treat a git failure as a sign of a damaged or empty repository. These exits mean neither, so they throw. */
 function assertRan(exit: GitExit): GitExit {
   if (exit.code === NOT_FOUND) throw refusedSource('git', "`git` is not installed on the mirror's machine")
   if (exit.code === NOT_EXECUTABLE) throw gitUnavailable('the program cannot be executed')

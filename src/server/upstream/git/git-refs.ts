@@ -19,14 +19,14 @@ type ObjectFormat = 'sha1' | 'sha256'
 
 const SHORT_ID = /^[0-9a-f]{4,64}$/
 
-/** The hash function of the repository that has this id. Git fetches only between repositories that use the same one. */
+/** The hash function that produced an object id. Git fetches only between repositories that use the same one. */
 export function objectFormatOf(id: string | undefined): ObjectFormat {
   return id?.length === 64 ? 'sha256' : 'sha1'
 }
 
 /**
- * Queries the repository for what a ref points to. As in `git rev-parse`, a tag wins over a branch of the same name.
- * @throws GitFailed; MirrorError `UPSTREAM_INVALID` if the repository has no such tag or branch and it cannot be a commit
+ * Queries the repository for the commit of a ref. As in `git rev-parse`, a tag wins over a branch of the same name.
+ * @throws GitFailed, or MirrorError `UPSTREAM_INVALID` if there is no such tag or branch and the ref cannot be a commit
  */
 export async function resolveRef(
   { url, ref }: GitSource,
@@ -49,7 +49,6 @@ export async function resolveRef(
   throw unknownRef(url, ref)
 }
 
-/** The error for a ref that the repository does not have. */
 export function unknownRef(url: URL, ref: string | undefined): MirrorError<'UPSTREAM_INVALID'> {
   const upstreamUrl = redactUrl(url)
   const reason =
@@ -68,11 +67,11 @@ export function unknownRef(url: URL, ref: string | undefined): MirrorError<'UPST
 function candidates(ref: string): string[] {
   const remote = findRemoteRef(ref)
   if (ref.startsWith('refs/')) return [remote ?? ref]
-  const tags = [`refs/${ref}`, `refs/tags/${ref}`].filter(isKnownKind)
+  const tags = [`refs/${ref}`, `refs/tags/${ref}`].filter(isTagOrBranch)
   return [...tags, ...(remote === undefined ? [] : [remote]), `refs/heads/${ref}`]
 }
 
-function isKnownKind(name: string): boolean {
+function isTagOrBranch(name: string): boolean {
   return name.startsWith('refs/tags/') || name.startsWith('refs/heads/')
 }
 

@@ -26,7 +26,7 @@ export interface GitRepositoriesOptions {
   readonly limits: ModuleLimits
   /** How long a host may send nothing. */
   readonly idleTimeoutMs: number
-  /** How often a fetch that failed is repeated. */
+  /** How many times a failed fetch is retried. */
   readonly retries: number
   readonly observer: UpstreamObserver
   readonly log: Log
@@ -34,14 +34,14 @@ export interface GitRepositoriesOptions {
   readonly allowFile?: boolean
 }
 
-/** How long the pauses that a host requests may be in all. As for archives. */
-const PATIENCE_MS = 180_000
+/** The maximum total wait for a host's rate limits. It is the same as for archives. */
+const MAX_WAIT_MS = 180_000
 
 /** Fetches modules from git repositories with the system's `git`, in an isolated environment. */
 export class GitRepositories {
   readonly #options: GitRepositoriesOptions
   readonly #rateLimits = new RateLimits(Date.now)
-  readonly #accepted = new Map<string, string>()
+  readonly #acceptedAuthHeaders = new Map<string, string>()
 
   constructor(options: GitRepositoriesOptions) {
     this.#options = options
@@ -62,7 +62,7 @@ export class GitRepositories {
 
   /**
    * The commit that a tag or branch points to now. Undefined if the source names a commit.
-   * @throws MirrorError as `open`
+   * @throws the same errors as `open`
    */
   async currentCommit(source: GitSource, signal: AbortSignal): Promise<string | undefined> {
     if (source.ref !== undefined && isFullCommitId(source.ref)) return undefined
@@ -70,14 +70,14 @@ export class GitRepositories {
   }
 
   /**
-   * Runs work with a git that can connect to the host of a source, and repeats it after temporary failures.
-   * @throws MirrorError as `open`; what `work` throws
+   * Runs `work` with a git that can connect to the source's host, and retries after transient failures.
+   * @throws the same errors as `open`, and those of `work`
    */
   async connect<T>(source: GitSource, signal: AbortSignal, work: (git: ConnectedGit) => Promise<T>): Promise<T> {
     return await this.#attempt(source, signal, (session) => session.connect(source, work))
   }
 
-  /** Runs work in a new session, and repeats it after temporary failures. Closes what was `opened` afterwards. */
+  /** Runs `work` in a new session, and retries after transient failures. Disposes of `opened` afterward. */
   async #attempt<T>(
     source: GitSource,
     signal: AbortSignal,
@@ -86,15 +86,15 @@ export class GitRepositories {
     this.#assertAllowed(source)
     const { retries, observer, log } = this.#options
     const { url } = source
-    const attempts = new Retries({ url, signal, retries, patienceMs: PATIENCE_MS, observer, log, random: Math.random })
+    const attempts = new Retries({ url, signal, retries, patienceMs: MAX_WAIT_MS, observer, log, random: Math.random })
     return await attempts.run(async () => {
       await using opened = new AsyncDisposableStack()
-      const session = await this.#begin(opened, signal)
+      const session = await this.#startSession(opened, signal)
       return await session.run(source, () => work(session, opened))
     })
   }
 
-  async #begin(opened: AsyncDisposableStack, signal: AbortSignal): Promise<GitSession> {
+  async #startSession(opened: AsyncDisposableStack, signal: AbortSignal): Promise<GitSession> {
     const { workspaces, urlRules, dial, limits, idleTimeoutMs, observer, allowFile = false } = this.#options
     const { credentials, ca, userAgent } = this.#options
     const workspace = opened.use(await workspaces.create())
@@ -110,7 +110,7 @@ export class GitRepositories {
       proxy,
       env,
       credentials,
-      accepted: this.#accepted,
+      accepted: this.#acceptedAuthHeaders,
       rateLimits: this.#rateLimits,
       opened,
       signal,

@@ -38,7 +38,7 @@ export interface GitSessionParts {
   readonly assertAllowed: (source: GitSource) => void
 }
 
-/** A git that can connect to one host. */
+/** Runs git commands that may connect to one host. */
 export interface ConnectedGit {
   /** A temporary directory. */
   readonly directory: string
@@ -49,7 +49,7 @@ export interface ConnectedGit {
   run(args: readonly string[], options?: Partial<Omit<GitCommandOptions, 'env' | 'signal'>>): Promise<string>
 }
 
-/** A git that reaches what its environment allows. */
+/** The runner can reach whatever `env` allows. */
 export function createConnectedGit(directory: string, env: Environment, signal: AbortSignal): ConnectedGit {
   const run: ConnectedGit['run'] = async (args, { cwd, ...options } = {}) => {
     const context = cwd === undefined ? { cwd: directory, env } : inRepository(cwd, env)
@@ -81,7 +81,7 @@ export class GitSession {
       const limitStatus = findRateLimit(error)
       if (limitStatus !== undefined) throw rateLimits.add(url, limitStatus)
       const failure = gitError(error, url, proxy.failure)
-      throw isPassing(failure) ? new AttemptFailed(failure, 'connection') : failure
+      throw isTransient(failure) ? new AttemptFailed(failure, 'connection') : failure
     }
   }
 
@@ -119,9 +119,9 @@ export class GitSession {
       if (url === undefined) throw invalidModule(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
       const inner = submoduleSource(url, source, link.commit)
       this.#parts.assertAllowed(inner)
-      const place = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
+      const location = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
       // Errors name the submodule's URL.
-      const found = await this.run(inner, () => this.fetch(inner, place))
+      const found = await this.run(inner, () => this.fetch(inner, location))
       for (const entry of found.entries) entries.push(entry)
       if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
     }
@@ -129,9 +129,9 @@ export class GitSession {
   }
 
   /**
-   * Runs git commands that connect to the host of a source. They send the login of the source, or the configured one of its
-   * host, at once. If the host accepts no form of it, or a redirect leads to another host, they run again as git does it:
-   * without a login until a host requests one.
+   * Runs git commands that connect to a source's host. They preemptively send the source's login, or else the login
+   * configured for its host. If the host rejects every form of it, or redirects to another host, they run again with
+   * git's default behavior: no login until a host requests one.
    */
   async #withAccess<T>({ url, login }: GitSource, work: (env: Environment) => Promise<T>): Promise<T> {
     const { workspace, proxy, env, credentials, accepted } = this.#parts
@@ -151,7 +151,7 @@ export class GitSession {
   }
 }
 
-function isPassing(error: unknown): error is MirrorError {
+function isTransient(error: unknown): error is MirrorError {
   if (!isMirrorError(error)) return false
   return (
     error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TIMEOUT') ||

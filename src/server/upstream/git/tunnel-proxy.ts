@@ -64,7 +64,7 @@ export class TunnelProxy implements AsyncDisposable {
     return this.#addLogin(authorityOf(url))
   }
 
-  /** Why the first failed connection was rejected or closed. The programs know less about it. */
+  /** Why the first failed connection was rejected or closed. Git and ssh do not learn the reason. */
   get failure(): MirrorError | undefined {
     return this.#failure
   }
@@ -78,7 +78,7 @@ export class TunnelProxy implements AsyncDisposable {
   }
 
   async #connect(request: IncomingMessage, client: Duplex, head: Buffer): Promise<void> {
-    this.#keep(client)
+    this.#trackSocket(client)
     const allowed = this.#logins.get(request.headers['proxy-authorization'] ?? '')
     if (allowed === undefined) return void client.end('HTTP/1.1 407 Proxy Authentication Required\r\n\r\n')
     const url = URL.parse(`https://${request.url ?? ''}/`)
@@ -87,16 +87,16 @@ export class TunnelProxy implements AsyncDisposable {
     try {
       this.#options.urlRules(url)
       const server = await this.#options.dial(url)
-      this.#keep(server)
+      this.#trackSocket(server)
       if (client.destroyed) return void server.destroy()
-      this.#join(client, server, { url, head })
+      this.#openTunnel(client, server, { url, head })
     } catch (error) {
-      this.#failure ??= describe(error, url)
+      this.#failure ??= toMirrorError(error, url)
       client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     }
   }
 
-  #join(client: Duplex, server: Socket, { url, head }: { url: URL; head: Buffer }): void {
+  #openTunnel(client: Duplex, server: Socket, { url, head }: { url: URL; head: Buffer }): void {
     client.write('HTTP/1.1 200 Connection Established\r\n\r\n')
     server.write(head)
     client.pipe(server)
@@ -104,25 +104,25 @@ export class TunnelProxy implements AsyncDisposable {
     // `pipe` passes on the end of a stream, but not its failure: the other side would wait forever.
     client.once('close', () => server.destroy())
     server.once('close', (hadError: boolean) => hadError && client.destroy())
-    server.setTimeout(this.#options.idleTimeoutMs, () => this.#giveUp(url))
+    server.setTimeout(this.#options.idleTimeoutMs, () => this.#onIdleTimeout(url))
     server.on('data', (bytes: Buffer) => {
       this.#received += bytes.length
       this.#options.received(url.host, bytes.length)
-      if (this.#received > this.#options.maxBytes) this.#cut(tooLarge(url, this.#options.maxBytes))
+      if (this.#received > this.#options.maxBytes) this.#closeAllTunnels(tooLarge(url, this.#options.maxBytes))
     })
   }
 
-  #giveUp(url: URL): void {
+  #onIdleTimeout(url: URL): void {
     const message = `${url.host} sent nothing for ${this.#options.idleTimeoutMs} ms`
-    this.#cut(new MirrorError('UPSTREAM_TIMEOUT', message, { host: url.host, upstreamUrl: redactUrl(url) }))
+    this.#closeAllTunnels(new MirrorError('UPSTREAM_TIMEOUT', message, { host: url.host, upstreamUrl: redactUrl(url) }))
   }
 
-  #cut(failure: MirrorError): void {
+  #closeAllTunnels(failure: MirrorError): void {
     this.#failure ??= failure
     for (const socket of this.#sockets) socket.destroy()
   }
 
-  #keep(socket: Duplex): void {
+  #trackSocket(socket: Duplex): void {
     this.#sockets.add(socket)
     socket.on('error', () => socket.destroy())
     socket.once('close', () => this.#sockets.delete(socket))
@@ -140,7 +140,7 @@ function tooLarge(url: URL, maxBytes: number): MirrorError {
   return new MirrorError('UPSTREAM_TOO_LARGE', message, { host: url.host, upstreamUrl: redactUrl(url), maxBytes })
 }
 
-function describe(error: unknown, url: URL): MirrorError {
+function toMirrorError(error: unknown, url: URL): MirrorError {
   if (error instanceof AddressRefused) return refused(url, error.reason, error)
   const failure = failureOf(error, { url, signal: new AbortController().signal })
   return isMirrorError(failure) ? failure : failure.failure

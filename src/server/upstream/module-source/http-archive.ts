@@ -31,12 +31,16 @@ export async function openHttpArchive(
   { client, workspaces, limits }: HttpArchiveParts,
   request: UpstreamRequest & { readonly trusted: boolean },
 ): Promise<ModuleTree> {
-  const singleFolder = source.subfolder.split('/', 1)[0] === '*'
+  const stripTopDirectory = source.subfolder.split('/', 1)[0] === '*'
   const fetchTo = async (path: string): Promise<ModuleRevision> => {
     const digest = await download(source, path, { client, maxBytes: limits.downloadBytes, request })
     return { kind: 'archive', digest }
   }
-  return await unpackTree(fetchTo, { workspaces, limits, stated: source.format, singleFolder }, request.signal)
+  return await unpackTree(
+    fetchTo,
+    { workspaces, limits, stated: source.format, singleFolder: stripTopDirectory },
+    request.signal,
+  )
 }
 
 /** Downloads the archive to `path`. Returns its SHA-256. */
@@ -49,29 +53,29 @@ async function download(
     request,
   }: { client: OriginClient; maxBytes: number; request: UpstreamRequest & { trusted: boolean } },
 ): Promise<string> {
-  const expected = await findDigest(source, client, request)
+  const expected = await findExpectedDigest(source, client, request)
   await using file = await open(path, 'wx', 0o600)
   const archive = await client.openArchive({ url: source.url, maxBytes, login: source.login, ...request })
   let position = 0
   let hashes = startHashes(expected)
-  for await (const piece of archive) {
-    if (piece.kind === 'restart') {
+  for await (const chunk of archive) {
+    if (chunk.kind === 'restart') {
       await file.truncate(0)
       position = 0
       hashes = startHashes(expected)
       continue
     }
-    await writeAll(file, piece.bytes, position)
-    position += piece.bytes.length
-    for (const hash of hashes) hash.update(piece.bytes)
+    await writeAll(file, chunk.bytes, position)
+    position += chunk.bytes.length
+    for (const hash of hashes) hash.update(chunk.bytes)
   }
-  const [sha256, stated] = hashes.map((hash) => hash.digest('hex'))
-  if (expected !== undefined && stated !== expected.hex) throw mismatch(source.url, expected, stated ?? '')
+  const [sha256, actual] = hashes.map((hash) => hash.digest('hex'))
+  if (expected !== undefined && actual !== expected.hex) throw checksumMismatchError(source.url, expected, actual ?? '')
   return sha256 ?? ''
 }
 
 /** The digest that the archive must have according to its source; undefined if the source states none. */
-async function findDigest(
+async function findExpectedDigest(
   { url: archive, checksum, login }: HttpArchiveSource,
   client: OriginClient,
   { signal, hops }: UpstreamRequest,
@@ -87,9 +91,9 @@ async function findDigest(
     login: listedIn.origin === archive.origin ? login : undefined,
   })
   if (status !== 200) {
-    const place = placeOf(listedIn)
-    const message = `the checksum file of a module returned status ${status} from ${place.upstreamUrl}`
-    throw new MirrorError('UPSTREAM_STATUS', message, { ...place, upstreamStatus: status })
+    const fields = placeOf(listedIn)
+    const message = `the checksum file of a module returned status ${status} from ${fields.upstreamUrl}`
+    throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: status })
   }
   const digest = findListedDigest(body.toString('utf8'), { listedIn, archive })
   if (digest === undefined) throw invalid(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
@@ -100,7 +104,7 @@ function startHashes(expected: ArchiveDigest | undefined): Hash[] {
   return ['sha256', ...(expected === undefined ? [] : [expected.algorithm])].map((algorithm) => createHash(algorithm))
 }
 
-function mismatch(url: URL, { algorithm, hex: expected }: ArchiveDigest, actual: string): MirrorError {
+function checksumMismatchError(url: URL, { algorithm, hex: expected }: ArchiveDigest, actual: string): MirrorError {
   const upstreamUrl = redactUrl(url)
   const message = `the archive at ${upstreamUrl} has ${algorithm} ${actual}, but its registry states ${expected}`
   return new MirrorError('CHECKSUM_MISMATCH', message, {

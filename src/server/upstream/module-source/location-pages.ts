@@ -9,9 +9,9 @@ const MAX_PAGES = 10
 const MAX_PAGE_BYTES = 1_000_000
 
 /**
- * Follows a location from page to page until it names a repository or an archive. Clients request a URL without the suffix of
- * an archive for `terraform-get=1`, and the response says where the files are. A URL that returns nothing of the kind is taken for
- * an archive.
+ * Follows a module location from page to page until it names a repository or an archive. Clients add `terraform-get=1`
+ * to a URL without an archive extension, and the response says where the files are. A URL that returns no location is
+ * treated as an archive.
  * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
  */
 export async function followLocation(
@@ -23,7 +23,7 @@ export async function followLocation(
   for (let pages = 0; pages <= MAX_PAGES; pages++) {
     const { source, isArchive } = current
     if (source.kind !== 'http-archive' || isArchive) return current
-    const next = await askPage(source, client, request)
+    const next = await fetchPageLocation(source, client, request)
     if (next === undefined) return current
     // The subdirectory of the first location is below the one that the page names.
     const subfolder = [next.source.subfolder, source.subfolder].filter((path) => path !== '').join('/')
@@ -32,7 +32,7 @@ export async function followLocation(
   throw invalid(location.source.url, `it leads to more than ${MAX_PAGES} other pages`)
 }
 
-async function askPage(
+async function fetchPageLocation(
   { url, login }: HttpArchiveSource,
   client: OriginClient,
   { signal, hops }: UpstreamRequest,
@@ -44,7 +44,7 @@ async function askPage(
     const { status, terraformGet: header, body } = await client.fetchDocument({ url: page, ...options })
     return status < 300 ? findPageLocation({ url, header, body }) : undefined
   } catch (error) {
-    // It is an archive.
+    // A response this large is an archive, not a page.
     if (isMirrorError(error) && error.is('UPSTREAM_TOO_LARGE')) return undefined
     throw error
   }

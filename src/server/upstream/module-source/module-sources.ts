@@ -24,18 +24,21 @@ export class ModuleSources {
     this.#parts = parts
   }
 
-  /** Follows a location that names a page instead of the files. @throws MirrorError as `followLocation` */
+  /**
+   * Follows a location that names a page instead of the files.
+   * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
+   */
   follow(location: ModuleLocation, request: UpstreamRequest): Promise<ModuleLocation> {
     return followLocation(location, this.#parts.client, request)
   }
 
-  /** As `ModuleUpstream.open`. */
+  /** Implements `ModuleUpstream.open`. */
   open({ source, withOriginToken }: ModuleLocation, request: UpstreamRequest): Promise<ModuleTree> {
     if (source.kind === 'git') return this.#parts.git.open(source, request.signal)
     return openHttpArchive(source, this.#parts, { ...request, trusted: withOriginToken })
   }
 
-  /** As `ModuleUpstream.currentCommit`. */
+  /** Implements `ModuleUpstream.currentCommit`. */
   async currentCommit(source: RemoteModuleSource, { signal }: UpstreamRequest): Promise<string | undefined> {
     return source.kind === 'git' ? await this.#parts.git.currentCommit(source, signal) : undefined
   }

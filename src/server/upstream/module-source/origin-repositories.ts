@@ -10,7 +10,7 @@ export type OriginRepositoriesOptions = Pick<GitRepositoriesOptions, 'workspaces
   readonly credentials: ReadonlyMap<string, GitCredentials>
 }
 
-/** Creates access to the git repositories that an origin's documents point to, under the same rules as its other requests. */
+/** The fetcher for the repositories that an origin points to. It follows the rules of the origin's other requests. */
 export function createOriginRepositories(client: OriginClientOptions, git: OriginRepositoriesOptions): GitRepositories {
   const { hostname, token, address, allowedHosts, ca, userAgent, idleTimeoutMs, retries, observer, log } = client
   const current = token && {

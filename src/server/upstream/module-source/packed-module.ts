@@ -25,11 +25,11 @@ export async function openPackedModule(
   const writeTo = async (path: string): Promise<ModuleRevision> => {
     await using file = await open(path, 'wx', 0o600)
     let size = 0
-    for await (const piece of bytes) {
-      size += piece.length
+    for await (const chunk of bytes) {
+      size += chunk.length
       if (size > parts.limits.downloadBytes)
         throw invalidModule(`it is larger than ${parts.limits.downloadBytes} bytes`)
-      await writeAll(file, piece, size - piece.length)
+      await writeAll(file, chunk, size - chunk.length)
     }
     return revision
   }

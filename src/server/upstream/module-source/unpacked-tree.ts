@@ -18,7 +18,7 @@ const READ_BYTES = 256 * 1024
 export interface UnpackingParts {
   readonly workspaces: Workspaces
   readonly limits: ModuleLimits
-  /** The format according to the source. It counts only if the first bytes do not tell the format. */
+  /** The format according to the source. Used only if the first bytes do not identify the format. */
   readonly stated: ArchiveFormat | undefined
   /** All files are in one top directory, which is left out of their paths. */
   readonly singleFolder: boolean

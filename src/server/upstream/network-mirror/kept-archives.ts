@@ -2,27 +2,27 @@ import { open } from 'node:fs/promises'
 import { LRUCache } from 'lru-cache'
 import type { ArchivePiece, ArchiveStream } from '../provider-upstream.ts'
 
-const KEEP_MS = 120_000
+const TTL_MS = 120_000
 const MAX_FILES = 64
 
-interface KeptFile {
+interface CachedFile {
   readonly path: string
   readonly size: number
   /** Disposing of them deletes the file. */
   readonly resources: AsyncDisposableStack
 }
 
-/** Archives that were just downloaded for their hashes. A client is about to request one of them, which needs no second download. */
+/** Archives that were just downloaded for hashing. A client is about to request one, so this saves a download. */
 export class KeptArchives {
-  readonly #files: LRUCache<string, KeptFile>
+  readonly #files: LRUCache<string, CachedFile>
   readonly #maxBytes: number
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes
-    this.#files = new LRUCache<string, KeptFile>({
+    this.#files = new LRUCache<string, CachedFile>({
       max: MAX_FILES,
       maxSize: maxBytes,
-      ttl: KEEP_MS,
+      ttl: TTL_MS,
       ttlAutopurge: true,
       // The next start deletes what is left.
       dispose: ({ resources }) => void resources.disposeAsync().catch(() => undefined),
@@ -30,20 +30,20 @@ export class KeptArchives {
   }
 
   /** Takes the file's `resources` from the caller, unless the file is empty or too large. */
-  add(digest: string, file: KeptFile): void {
+  add(digest: string, file: CachedFile): void {
     const { size, resources } = file
     if (size > 0 && size <= this.#maxBytes) this.#files.set(digest, { ...file, resources: resources.move() }, { size })
   }
 
-  /** Undefined if the archive is not kept. It can be read once. If it is deleted before that, `download` takes its place. */
+  /** Undefined if the archive is not cached. It can be read once. If it is deleted first, `download` is used. */
   open(digest: string, download: () => Promise<ArchiveStream>): ArchiveStream | undefined {
-    const kept = this.#files.get(digest)
-    return kept && { size: kept.size, [Symbol.asyncIterator]: () => this.#read(digest, kept, download) }
+    const cached = this.#files.get(digest)
+    return cached && { size: cached.size, [Symbol.asyncIterator]: () => this.#read(digest, cached, download) }
   }
 
   async *#read(
     digest: string,
-    { path }: KeptFile,
+    { path }: CachedFile,
     download: () => Promise<ArchiveStream>,
   ): AsyncGenerator<ArchivePiece> {
     await using file = await open(path).catch(() => undefined)

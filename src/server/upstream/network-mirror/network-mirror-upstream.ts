@@ -26,7 +26,7 @@ import type {
 import { parseJsonResponse, statusError } from '../registry/origin-response.ts'
 import { ArchiveDigests, type ArchiveDigestsParts } from './archive-digests.ts'
 
-const MAX_DOCUMENT_BYTES = 5_000_000
+const MAX_METADATA_BYTES = 5_000_000
 /** Each platform may cost a download. */
 const MAX_PLATFORMS = 64
 
@@ -81,30 +81,34 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
       const platform = parsePlatformName(name)
       return platform === undefined
         ? []
-        : [{ platform, entry, documentUrl: this.#urlOf(address, spelling).href, base: url }]
+        : [{ platform, entry, documentUrl: this.#metadataUrl(address, spelling).href, base: url }]
     })
     if (listed.length > MAX_PLATFORMS) throw invalid(url, `it lists more than ${MAX_PLATFORMS} platforms`)
     if (listed.length === 0) {
       const fields = { address: formatProviderAddress(address), version: spelling, upstreamUrl }
       throw new MirrorError('VERSION_NOT_FOUND', `${upstreamUrl} lists no archive of ${fields.address}`, fields)
     }
-    const claims = await Promise.all(listed.map((archive) => this.#claim(archive, query, request)))
+    const platforms = await Promise.all(listed.map((archive) => this.#describePlatform(archive, query, request)))
     const absent = query.platforms
       .filter((platform) => !Object.hasOwn(members, formatPlatform(platform)))
       .map((platform): PlatformClaim => ({ kind: 'absent', platform, upstreamUrl }))
-    return { platforms: [...claims, ...absent], checksums: [] }
+    return { platforms: [...platforms, ...absent], checksums: [] }
   }
 
-  openArchive(wanted: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
-    return this.#digests.open(wanted, request)
+  openArchive(archive: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
+    return this.#digests.open(archive, request)
   }
 
-  async #claim(archive: ListedArchive, query: ReleaseQuery, { hops, signal }: UpstreamRequest): Promise<PlatformClaim> {
+  async #describePlatform(
+    archive: ListedArchive,
+    query: ReleaseQuery,
+    { hops, signal }: UpstreamRequest,
+  ): Promise<PlatformClaim> {
     const { platform, entry, documentUrl, base } = archive
     const [link, hashes] = isJsonObject(entry) ? [goField(entry, 'url'), goField(entry, 'hashes')] : []
     const url = typeof link === 'string' && link !== '' ? URL.parse(link, base.href) : null
     if (url === null || !/^https?:$/.test(url.protocol)) {
-      return failedClaim(platform, base, invalid(base, `${formatPlatform(platform)} has no usable URL`))
+      return toFailedPlatform(platform, base, invalid(base, `${formatPlatform(platform)} has no usable URL`))
     }
     const statedHashes = stringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
     const filename = mirrorFileName({ address: query.address, version: assertVersion(query.spelling), platform })
@@ -112,42 +116,45 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const waiting = AbortSignal.any([query.patience, signal])
     try {
       const shasum =
-        (await this.#statedDigest(source, statedHashes)) ??
-        (await untilAborted(this.#measure(source, statedHashes, hops), waiting))
+        (await this.#findDeclaredDigest(source, statedHashes)) ??
+        (await untilAborted(this.#computeDigest(source, statedHashes, hops), waiting))
       const document = { ...platform, filename, shasum, download_url: url.href }
       const unsigned = { protocols: [], signingKeys: [], checksums: undefined, statedHashes }
       return { kind: 'published', platform, shasum, document, ...unsigned, ...source }
     } catch (error) {
-      if (isMirrorError(error)) return failedClaim(platform, url, error)
+      if (isMirrorError(error)) return toFailedPlatform(platform, url, error)
       if (!waiting.aborted) throw error
       if (this.#digests.isStalled(source)) {
         const message = `the download of ${redactUrl(url)} has stalled; try again later`
-        return failedClaim(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)))
+        return toFailedPlatform(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)))
       }
       const message = `${redactUrl(url)} has no zh: hash, and is still being downloaded to compute one; try again shortly`
       return { kind: 'failed', platform, error: new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)) }
     }
   }
 
-  /** Clients accept an archive that has any of its hashes. So several `zh:` say nothing certain, and an `h1:` can outvote one. */
-  async #statedDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
+  /**
+   * Clients accept an archive that matches any of its hashes. So several `zh:` hashes do not determine the digest, and
+   * a matching `h1:` overrides a wrong `zh:`.
+   */
+  async #findDeclaredDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
     const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
     if (only === undefined || others.length > 0) return undefined
     if (hashes.some((hash) => hash !== only) && (await this.#digests.isInDoubt(source))) return undefined
     return assertSha256(only.slice('zh:'.length))
   }
 
-  /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the stated hashes */
-  async #measure(
+  /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the declared hashes */
+  async #computeDigest(
     source: WantedArchive & { filename: string },
-    stated: readonly PackageHash[],
+    declared: readonly PackageHash[],
     hops: readonly string[],
   ): Promise<Sha256> {
     const { filename, archiveUrl: url } = source
-    const { digest, h1 } = await this.#digests.get(source, stated, hops)
+    const { digest, h1 } = await this.#digests.get(source, declared, hops)
     const actual = [...h1, `zh:${digest}`]
-    if (stated.length === 0 || stated.some((hash) => actual.includes(hash))) return digest
-    const fields = { filename, expected: stated.join(', '), actual: actual.join(', '), upstreamUrl: redactUrl(url) }
+    if (declared.length === 0 || declared.some((hash) => actual.includes(hash))) return digest
+    const fields = { filename, expected: declared.join(', '), actual: actual.join(', '), upstreamUrl: redactUrl(url) }
     const message = `the archive at ${fields.upstreamUrl} has ${fields.actual}, but the network mirror states ${fields.expected}`
     throw new MirrorError('CHECKSUM_MISMATCH', message, fields)
   }
@@ -157,7 +164,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     return client.openArchive({ url, signal, hops, maxBytes, trusted: url.origin === baseUrl.origin })
   }
 
-  #urlOf({ hostname, namespace, type }: ProviderAddress, name: string): URL {
+  #metadataUrl({ hostname, namespace, type }: ProviderAddress, name: string): URL {
     return new URL(`./${[hostname, namespace, type, name].join('/')}.json`, this.#parts.baseUrl)
   }
 
@@ -169,11 +176,11 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     { signal, hops, memory }: UpstreamRequest,
   ): Promise<{ url: URL; members?: JsonObject }> {
     const response = await this.#parts.client.fetchDocument({
-      url: this.#urlOf(address, name),
+      url: this.#metadataUrl(address, name),
       signal,
       hops,
       memory,
-      maxBytes: MAX_DOCUMENT_BYTES,
+      maxBytes: MAX_METADATA_BYTES,
       trusted: true,
     })
     if (response.status === 404) return { url: response.url }
@@ -187,13 +194,13 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
 }
 
 /**
- * A client needs only its own platform, so an archive that cannot be had is left out. That does not apply to a rate limit or
- * to the mirror's own trouble, which say nothing about this archive.
+ * A client needs only its own platform, so an unavailable archive is omitted. That does not apply to rate limits or to
+ * this mirror's own failures, which say nothing about the archive.
  */
-function failedClaim(platform: Platform, url: URL, error: MirrorError): PlatformClaim {
+function toFailedPlatform(platform: Platform, url: URL, error: MirrorError): PlatformClaim {
   if (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404) {
     return { kind: 'absent', platform, upstreamUrl: redactUrl(url) }
   }
-  const isOfArchive = /^(?:UPSTREAM|CHECKSUM)_/.test(error.code) && !error.is('UPSTREAM_RATE_LIMITED')
-  return { kind: 'failed', platform, error, ...(isOfArchive && { isLeftOut: true }) }
+  const isArchiveError = /^(?:UPSTREAM|CHECKSUM)_/.test(error.code) && !error.is('UPSTREAM_RATE_LIMITED')
+  return { kind: 'failed', platform, error, ...(isArchiveError && { isLeftOut: true }) }
 }

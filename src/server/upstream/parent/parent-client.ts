@@ -7,16 +7,16 @@ import type { ArchiveStream, UpstreamRequest } from '../provider-upstream.ts'
 import type { TokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
-/** The parent's errors that are as true for the clients of its sidecar. */
-const ABSENCES = [...NOT_FOUND, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
-/** Of providers and modules, or of a program. */
+/** The parent's error codes that apply equally to the sidecar's clients. */
+const NOT_FOUND_CODES = [...NOT_FOUND, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
+/** Matches the version list of a provider, module or program. */
 const VERSION_LIST = /\/(?:versions)?$/
 const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
 
 /**
- * The client that all origins of a sidecar share. It sends the current token, and tells the parent's own responses from those of a
- * reverse proxy whose parent is down. All requests throw `PARENT_DENIED` for a 401 or 403, and those for version lists throw the
- * parent's error for a 404. See `isFromParent`.
+ * The client that all origins of a sidecar share. It sends the current token, and distinguishes the parent's own
+ * responses from those of a reverse proxy whose parent is down. Metadata requests throw `PARENT_DENIED` for a 401 or
+ * 403. Version list requests throw the parent's error for a 404. See `isFromParent`.
  */
 export class ParentClient implements OriginClient, Parent {
   readonly host: string
@@ -39,7 +39,7 @@ export class ParentClient implements OriginClient, Parent {
     const response = await this.#client.fetchDocument({ ...request, isProbe: DOWNLOAD_METADATA.test(url) })
     const { status } = response
     const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
-    if (isFailure || status === 401 || status === 403) throw this.#errorOf(response)
+    if (isFailure || status === 401 || status === 403) throw this.#toError(response)
     return response
   }
 
@@ -50,7 +50,7 @@ export class ParentClient implements OriginClient, Parent {
 
   async get(path: string, request: UpstreamRequest): Promise<Buffer> {
     const response = await this.fetchDocument({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
-    if (response.status !== 200) throw this.#errorOf(response)
+    if (response.status !== 200) throw this.#toError(response)
     return response.body
   }
 
@@ -68,24 +68,24 @@ export class ParentClient implements OriginClient, Parent {
     return this.#client.close()
   }
 
-  #errorOf(response: DocumentResponse): MirrorError {
+  #toError(response: DocumentResponse): MirrorError {
     const { status, url } = response
     const { code, text } = readError(response) ?? {}
-    const said = text === undefined ? '' : ` (${text})`
-    const place = { ...placeOf(url), upstreamStatus: status }
-    const fields = { ...place, isFromParent: true }
+    const detail = text === undefined ? '' : ` (${text})`
+    const upstreamFields = { ...placeOf(url), upstreamStatus: status }
+    const fields = { ...upstreamFields, isFromParent: true }
     if (status === 401 || status === 403) {
       const advice = this.#token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
-      const message = `the parent ${url.host} denied this sidecar with status ${status}${said}; ${advice}`
+      const message = `the parent ${url.host} denied this sidecar with status ${status}${detail}; ${advice}`
       return new MirrorError('PARENT_DENIED', message, fields)
     }
-    const absence = ABSENCES.find((each) => each === code)
-    if (absence !== undefined) {
+    const notFoundCode = NOT_FOUND_CODES.find((each) => each === code)
+    if (notFoundCode !== undefined) {
       const names = { item: url.pathname, address: url.pathname, hostname: url.host }
-      return new MirrorError(absence, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
+      return new MirrorError(notFoundCode, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
     }
-    const message = `${place.upstreamUrl} returned status ${status}${said}; check that the parent is running at parent.url`
-    return new MirrorError('UPSTREAM_STATUS', message, place)
+    const message = `${upstreamFields.upstreamUrl} returned status ${status}${detail}; check that the parent is running at parent.url`
+    return new MirrorError('UPSTREAM_STATUS', message, upstreamFields)
   }
 }
 

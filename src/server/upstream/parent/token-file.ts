@@ -26,7 +26,7 @@ export class TokenFile {
   /** As of the last `refresh`. */
   readonly current = (): string => this.#token
 
-  /** Never rejects. The last token stays in use while the file has none, because it may be in the middle of a replacement. */
+  /** Never rejects. The last token stays in use while the file has none, because it may be mid-rotation. */
   async refresh(): Promise<void> {
     try {
       this.#token = await readToken(this.#path)

@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import type { ChecksumsClaim } from '../../../terraform/protocol/release-claim.ts'
 
-/** A download document that takes longer than this comes from a slow origin. */
+/** An origin counts as slow if its download metadata takes longer than this. */
 const SLOW_MS = 1_500
 
 /** Where SHA256SUMS and its signature are. */
@@ -14,15 +14,15 @@ interface Release {
 }
 
 /**
- * Predicts where the checksums of a release are, from another download document of the same provider: these URLs usually
- * differ only in the version. A slow origin can then be queried for the document and the checksums at the same time.
+ * Predicts a release's checksums URLs from other download metadata of the same provider, because these URLs usually
+ * differ only in the version. The metadata and the checksums can then be fetched concurrently from a slow origin.
  */
 export class ChecksumsForecast {
   readonly #examples = new LRUCache<string, ChecksumsUrls & Release>({ max: 1_000 })
   /** By release. Each is called when there is a new example. */
   readonly #waiting = new Map<string, () => void>()
 
-  /** Notes what a download document said. URLs with a query are signed, so they predict nothing. */
+  /** Records the URLs from download metadata. URLs with a query are signed, so they predict nothing. */
   learn(release: Release, urls: ChecksumsUrls): void {
     if (urls.sumsUrl.includes('?') || !new URL(urls.sumsUrl).pathname.includes(release.spelling)) return
     this.#examples.set(release.provider, { ...release, ...urls })
@@ -30,10 +30,10 @@ export class ChecksumsForecast {
   }
 
   /**
-   * Calls `onForecast` at most once: when the origin has turned out to be slow and an example is known. Until `finished`
-   * fires, other callers for the same release get no forecast, so that the origin is not queried twice.
+   * Calls `onPrediction` at most once, when the origin has proved slow and an example is known. Until `finished` fires,
+   * other callers get no prediction for the same release, so that the origin is not queried twice.
    */
-  watch({ provider, spelling }: Release, finished: AbortSignal, onForecast: (urls: ChecksumsUrls) => void): void {
+  watch({ provider, spelling }: Release, finished: AbortSignal, onPrediction: (urls: ChecksumsUrls) => void): void {
     const key = provider + spelling
     if (finished.aborted || this.#waiting.has(key)) return
     let isDue = false
@@ -46,7 +46,10 @@ export class ChecksumsForecast {
         url.pathname = url.pathname.split(example.spelling).join(spelling)
         return url.href
       }
-      onForecast({ sumsUrl: adapt(example.sumsUrl), signatureUrl: example.signatureUrl && adapt(example.signatureUrl) })
+      onPrediction({
+        sumsUrl: adapt(example.sumsUrl),
+        signatureUrl: example.signatureUrl && adapt(example.signatureUrl),
+      })
     }
     const timer = setTimeout(() => {
       isDue = true

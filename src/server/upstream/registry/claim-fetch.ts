@@ -9,12 +9,12 @@ import type { ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
 import type { ChecksumsForecast, ChecksumsUrls } from './checksums-forecast.ts'
 import { parseJsonResponse, statusError } from './origin-response.ts'
 
-const MAX_DOCUMENT_BYTES = 4_000_000
+const MAX_METADATA_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
 const MAX_SIGNATURE_BYTES = 256_000
 const MAX_PLATFORMS = 64
-/** Documents that are requested at the same time: origins limit the rate of requests. */
-const GROUP_SIZE = 4
+/** Kept low, because origins limit the rate of requests. */
+const MAX_CONCURRENT_PLATFORMS = 4
 
 /** What the usual release tool builds, and nearly half of all versions have. Used if a list names no platforms. */
 const COMMON_PLATFORMS: readonly Platform[] = [
@@ -36,10 +36,12 @@ interface ReleaseOrigin {
 }
 
 /**
- * Requests the platforms of a version, a few at a time. SHA256SUMS and signature are fetched as soon as a document names them.
- * With `query.extend`, platforms that only SHA256SUMS names are requested too, because clients can use them; they come
- * last, and those that return 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
- * what is missing then, or when the request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
+ * Requests the platforms of a version, a few at a time. SHA256SUMS and its signature are fetched as soon as a response
+ * links to them.
+ * With `query.includeUnlistedPlatforms`, platforms that appear only in SHA256SUMS are requested too, because clients
+ * can use them. They come last, and are omitted if they return 404.
+ * After `query.softDeadline`, one platform with its checksums is enough. Anything still missing then, or when the
+ * request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
  */
 export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
   using fetch = new ReleaseFetch(query, origin)
@@ -48,7 +50,7 @@ export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): 
   return fetch.claim()
 }
 
-/** SHA256SUMS and its signature on their way. */
+/** The pending requests for SHA256SUMS and its signature. */
 interface ChecksumsRequests extends ChecksumsUrls {
   readonly whole: Promise<Buffer | MirrorError>
   readonly signed: Promise<Buffer | MirrorError> | undefined
@@ -62,11 +64,11 @@ class ReleaseFetch implements Disposable {
   /** Ends the requests that are still running. */
   readonly #enough = new AbortController()
   /** By `OS_ARCH`, in the order of requests; undefined before the response, and for a 404 that needs no report. */
-  readonly #claims = new Map<string, PlatformClaim | undefined>()
-  readonly #pairs: ChecksumsUrls[] = []
-  /** Index as in `#pairs`. */
+  readonly #platforms = new Map<string, PlatformClaim | undefined>()
+  readonly #checksumsUrls: ChecksumsUrls[] = []
+  /** Has the same indexes as `#checksumsUrls`. */
   readonly #checksums: ChecksumsClaim[] = []
-  /** Requested before any document came. Used only if a document names exactly these URLs. */
+  /** Requested before any metadata arrived. Used only if the metadata has exactly these URLs. */
   #early: ChecksumsRequests | undefined
 
   constructor(query: ReleaseQuery, origin: ReleaseOrigin) {
@@ -75,9 +77,9 @@ class ReleaseFetch implements Disposable {
     this.#signal = AbortSignal.any([origin.request.signal, this.#enough.signal])
     query.patience.addEventListener('abort', () => this.#endIfEnough(), { once: true, signal: this.#signal })
     origin.forecast.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
-      if (this.#pairs.length > 0) return
+      if (this.#checksumsUrls.length > 0) return
       this.#early = this.#requestChecksums(urls)
-      // No one awaits a wrong forecast.
+      // No one awaits a wrong prediction.
       void Promise.allSettled([this.#early.whole, this.#early.signed])
     })
   }
@@ -88,46 +90,46 @@ class ReleaseFetch implements Disposable {
 
   /** `guessed`: the origin never listed these platforms, so a 404 needs no report. */
   async askAll(platforms: readonly Platform[], { guessed }: { guessed: boolean }): Promise<void> {
-    // All are entered first, so that none of them counts as guessed when SHA256SUMS names it too.
-    const waiting = platforms.filter((platform) => this.#enter(platform, guessed)).values()
-    const askNext = async (): Promise<void> => {
-      for (const platform of waiting) await this.#ask(platform, guessed)
+    // Register all platforms first, so that none counts as guessed when SHA256SUMS names it too.
+    const waiting = platforms.filter((platform) => this.#register(platform, guessed)).values()
+    const requestNext = async (): Promise<void> => {
+      for (const platform of waiting) await this.#requestPlatform(platform, guessed)
     }
-    await Promise.all(Array.from({ length: GROUP_SIZE }, askNext))
+    await Promise.all(Array.from({ length: MAX_CONCURRENT_PLATFORMS }, requestNext))
   }
 
   claim(): ReleaseClaim {
-    const platforms = [...this.#claims.values()].filter((claim) => claim !== undefined)
+    const platforms = [...this.#platforms.values()].filter((entry) => entry !== undefined)
     return { platforms, checksums: this.#checksums }
   }
 
-  /** False if the platform was entered before, or if there are too many. */
-  #enter(platform: Platform, guessed: boolean): boolean {
+  /** False if the platform is already registered, or if there are too many. */
+  #register(platform: Platform, guessed: boolean): boolean {
     const name = formatPlatform(platform)
-    if (this.#claims.has(name)) return false
-    const isTooMany = this.#claims.size >= MAX_PLATFORMS
-    if (!isTooMany) this.#claims.set(name, undefined)
-    else if (!guessed) this.#claims.set(name, { kind: 'failed', platform, error: this.#tooMany() })
+    if (this.#platforms.has(name)) return false
+    const isTooMany = this.#platforms.size >= MAX_PLATFORMS
+    if (!isTooMany) this.#platforms.set(name, undefined)
+    else if (!guessed) this.#platforms.set(name, { kind: 'failed', platform, error: this.#tooManyPlatformsError() })
     return !isTooMany
   }
 
-  async #ask(platform: Platform, guessed: boolean): Promise<void> {
+  async #requestPlatform(platform: Platform, guessed: boolean): Promise<void> {
     const name = formatPlatform(platform)
     const response = await this.#fetchPlatform(platform)
     if (response.kind === 'absent' && guessed) return
     if (response.kind !== 'published') {
-      this.#claims.set(name, response)
+      this.#platforms.set(name, response)
       return
     }
     const { sumsUrl, signatureUrl, ...published } = response
     if (sumsUrl === undefined) {
-      this.#claims.set(name, { ...published, checksums: undefined })
+      this.#platforms.set(name, { ...published, checksums: undefined })
       this.#endIfEnough()
       return
     }
-    const known = this.#pairs.findIndex((pair) => isSamePair(pair, { sumsUrl, signatureUrl }))
-    const checksums = known >= 0 ? known : this.#pairs.push({ sumsUrl, signatureUrl }) - 1
-    this.#claims.set(name, { ...published, checksums })
+    const known = this.#checksumsUrls.findIndex((pair) => isSamePair(pair, { sumsUrl, signatureUrl }))
+    const checksums = known >= 0 ? known : this.#checksumsUrls.push({ sumsUrl, signatureUrl }) - 1
+    this.#platforms.set(name, { ...published, checksums })
     this.#endIfEnough()
     if (known < 0) await this.#fetchChecksums(checksums, { sumsUrl, signatureUrl })
   }
@@ -140,7 +142,7 @@ class ReleaseFetch implements Disposable {
         url,
         signal: this.#signal,
         hops: request.hops,
-        maxBytes: MAX_DOCUMENT_BYTES,
+        maxBytes: MAX_METADATA_BYTES,
         trusted: true,
       })
       if (response.status === 404) return absent(platform, response)
@@ -154,12 +156,12 @@ class ReleaseFetch implements Disposable {
 
   #requestChecksums({ sumsUrl, signatureUrl }: ChecksumsUrls): ChecksumsRequests {
     const { sums, signature } = this.#query.stored ?? {}
-    const whole = this.#fetchFile(sumsUrl, 'checksums', MAX_SUMS_BYTES, sums)
-    const signed =
+    const sumsFile = this.#fetchFile(sumsUrl, 'checksums', MAX_SUMS_BYTES, sums)
+    const signatureFile =
       signatureUrl === undefined
         ? undefined
         : this.#fetchFile(signatureUrl, 'checksums signature', MAX_SIGNATURE_BYTES, signature)
-    return { sumsUrl, signatureUrl, whole, signed }
+    return { sumsUrl, signatureUrl, whole: sumsFile, signed: signatureFile }
   }
 
   async #fetchChecksums(index: number, urls: ChecksumsUrls): Promise<void> {
@@ -168,7 +170,7 @@ class ReleaseFetch implements Disposable {
     const early = this.#early
     const { whole, signed } = early !== undefined && isSamePair(early, urls) ? early : this.#requestChecksums(urls)
     const extended = whole.then((file) =>
-      this.#query.extend && Buffer.isBuffer(file) ? this.#askNamedIn(file) : undefined,
+      this.#query.extend && Buffer.isBuffer(file) ? this.#requestPlatformsInSums(file) : undefined,
     )
     const fetched = Promise.all([whole, signed]).then(([sums, signature]) => {
       this.#checksums[index] = { ...urls, sums, signature }
@@ -180,15 +182,15 @@ class ReleaseFetch implements Disposable {
   #endIfEnough(): void {
     const { patience } = this.#query
     if (!patience.aborted) return
-    const isComplete = (claim: PlatformClaim | undefined): boolean =>
-      claim?.kind === 'published' && (claim.checksums === undefined || this.#checksums[claim.checksums] !== undefined)
-    if ([...this.#claims.values()].some(isComplete)) this.#enough.abort(patience.reason)
+    const isComplete = (entry: PlatformClaim | undefined): boolean =>
+      entry?.kind === 'published' && (entry.checksums === undefined || this.#checksums[entry.checksums] !== undefined)
+    if ([...this.#platforms.values()].some(isComplete)) this.#enough.abort(patience.reason)
   }
 
-  async #askNamedIn(sums: Buffer): Promise<void> {
+  async #requestPlatformsInSums(sums: Buffer): Promise<void> {
     const named: Platform[] = []
     for (const [, os = '', arch = ''] of sums.toString('latin1').matchAll(ARCHIVE_LINE)) {
-      if (!this.#claims.has(formatPlatform({ os, arch }))) named.push({ os, arch })
+      if (!this.#platforms.has(formatPlatform({ os, arch }))) named.push({ os, arch })
       if (named.length === MAX_PLATFORMS) break
     }
     await this.askAll(named, { guessed: true })
@@ -211,7 +213,7 @@ class ReleaseFetch implements Disposable {
     }
   }
 
-  #tooMany(): MirrorError {
+  #tooManyPlatformsError(): MirrorError {
     const { base } = this.#origin
     const reason = `it lists more than ${MAX_PLATFORMS} platforms for one version`
     const message = `${base.host} was not queried for all platforms of ${this.#query.spelling}: ${reason}`

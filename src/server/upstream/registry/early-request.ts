@@ -6,26 +6,27 @@ import type { UpstreamRequest } from '../provider-upstream.ts'
 const GUESS_AFTER_MS = 250
 
 /**
- * Calls `ask` with the URL of the origin's provider service. While the very first discovery is slow, it tries the usual
- * path on the origin's own host. That response, or failure, counts only if discovery then names exactly this URL.
- * @throws MirrorError as `Discovery.serviceBase`; what `ask` throws
+ * Calls `send` with the URL of the origin's provider service. If the very first discovery is slow, it speculatively
+ * tries the usual path on the origin's own host. That response or failure is used only if discovery then returns
+ * exactly this URL.
+ * @throws the same errors as `ServiceDiscoveryClient.serviceBase`, and those of `send`
  */
 export async function askProviderService<T>(
   { hostname, discovery }: { readonly hostname: Hostname; readonly discovery: Discovery },
   request: UpstreamRequest,
-  ask: (service: URL, signal: AbortSignal) => Promise<T>,
+  send: (service: URL, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const usual = new URL(`https://${hostname}/v1/providers/`)
   const finished = new AbortController()
   let early: Promise<T> | undefined
   const timer = setTimeout(() => {
     if (!discovery.isAwaitingFirst) return
-    early = ask(usual, AbortSignal.any([request.signal, finished.signal]))
+    early = send(usual, AbortSignal.any([request.signal, finished.signal]))
     early.catch(() => undefined)
   }, GUESS_AFTER_MS)
   try {
     const { url } = await discovery.serviceBase('providers.v1', request).finally(() => clearTimeout(timer))
-    return await (early !== undefined && url.href === usual.href ? early : ask(url, request.signal))
+    return await (early !== undefined && url.href === usual.href ? early : send(url, request.signal))
   } finally {
     finished.abort()
   }

@@ -5,13 +5,13 @@ import { measureJson } from '../../../terraform/protocol/json-size.ts'
 import type { DocumentResponse } from '../http-client.ts'
 import { findOriginText } from '../origin-text.ts'
 
-/** Real documents have at most six levels. Much deeper ones can be parsed, but writing them again overflows the stack. */
+/** Real responses have at most six levels. Much deeper JSON can be parsed, but serializing it overflows the stack. */
 const MAX_NESTING = 100
 /** Twice what a real version list of the largest allowed size would have. */
 const MAX_VALUES = 1_000_000
 
 /**
- * The JSON of a registry's response. Like the clients, it accepts any media type, and reads only the first object or list.
+ * Parses a registry's response. Like the clients, it accepts any media type, and reads only the first object or array.
  * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
  */
 export function parseJsonResponse(response: DocumentResponse): JsonValue {
@@ -38,7 +38,10 @@ export function invalidResponse(response: DocumentResponse, found: string, cause
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
-/** The error for a response that means neither success nor absence. `what` names what was requested, and `ifDenied` is the advice for a 401 or 403. */
+/**
+ * The error for a status that means neither success nor "not found". `what` describes the request, and `ifDenied` is
+ * the advice for a 401 or 403.
+ */
 export function statusError(
   response: DocumentResponse,
   what: string,
@@ -46,9 +49,9 @@ export function statusError(
 ): MirrorError<'UPSTREAM_STATUS'> {
   const upstreamUrl = redactUrl(response.url)
   const detail = findOriginText(response.body, 'json')
-  const said = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
+  const quotedDetail = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
   const hint = [401, 403].includes(response.status) ? `; ${ifDenied}` : ''
-  const message = `${what} ${response.status} from ${upstreamUrl}${said}${hint}`
+  const message = `${what} ${response.status} from ${upstreamUrl}${quotedDetail}${hint}`
   return new MirrorError('UPSTREAM_STATUS', message, {
     host: response.url.host,
     upstreamUrl,

@@ -6,10 +6,10 @@ import type { Readable } from 'node:stream'
 import { killGroup } from './kill-group.ts'
 import type { GitContext, LauncherReport, LauncherRequest, Numbered } from './messages.ts'
 
-/*
- * The program that starts git for the server; `launcher.ts` is the other side. Starting a program forks the caller, which
- * stops a process as large as the server for 5 ms or more. When the server is gone, even by SIGKILL, this program kills every
- * git and exits.
+/**
+ * The helper process that starts git for the server. `launcher.ts` is the server's side. Starting a program forks the
+ * caller, which blocks a process as large as the server for 5 ms or more. When the server is gone, even after SIGKILL,
+ * this process kills every git and exits.
  */
 
 const MAX_STDERR = 16_384
@@ -18,14 +18,14 @@ const WATCH_MS = 100
 /** Added to the nice value of the server: git gets a tenth of a core that both want. */
 const NICENESS = 10
 /**
- * Node.js reads the output of a program at once, so the server would miss its beginning. Git therefore starts only after a
- * first line of input, which the server sends when it has the socket.
+ * Node.js starts reading a program's output immediately, so the server would miss the beginning. Git therefore starts
+ * only after a first line of input, which the server sends once it has the socket.
  */
-const GATE = 'read -r _ && exec git "$@"'
+const WAIT_THEN_EXEC = 'read -r _ && exec git "$@"'
 
 const running = new Map<number, ChildProcessWithoutNullStreams>()
 
-function obey(request: Numbered<LauncherRequest>): void {
+function handleRequest(request: Numbered<LauncherRequest>): void {
   const git = running.get(request.id)
   // The server sends input only when it has the socket. From then on, it alone reads git's output.
   git?.stdout.destroy()
@@ -37,7 +37,7 @@ function obey(request: Numbered<LauncherRequest>): void {
 async function launch(id: number, args: readonly string[], { cwd, env }: GitContext): Promise<void> {
   try {
     // In a process group of its own, so that the programs that it starts can be killed with it.
-    const git = spawn('/bin/sh', ['-c', GATE, 'sh', ...args], { cwd, env, detached: true })
+    const git = spawn('/bin/sh', ['-c', WAIT_THEN_EXEC, 'sh', ...args], { cwd, env, detached: true })
     if (git.pid === undefined) throw (await once(git, 'error'))[0]
     running.set(id, git)
     // Writing to a process that has exited fails; its exit code tells why.
@@ -55,8 +55,8 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
 }
 
 function report(message: Numbered<LauncherReport>, socket?: Socket): void {
-  // Sending fails only if the server is gone, which ends this program. Without `keepOpen`, Node.js would repeat a socket that
-  // did not arrive, and crash if that succeeds.
+  // Sending fails only if the server is gone, which ends this process. Without `keepOpen`, Node.js would resend a
+  // socket that did not arrive, and crash if that succeeded.
   process.send?.(message, socket, { keepOpen: true }, () => undefined)
 }
 
@@ -71,7 +71,7 @@ try {
 } catch {
   // A filter of system calls may forbid it. Git then competes with the server on equal terms.
 }
-process.on('message', obey)
+process.on('message', handleRequest)
 // The event `disconnect` never comes if the server dies while a socket is on its way to it.
 setInterval(() => process.connected || process.exit(), WATCH_MS)
 process.on('exit', () => {

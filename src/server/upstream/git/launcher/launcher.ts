@@ -123,7 +123,7 @@ export class Launcher {
     for (const id of this.#runs.keys()) this.#fail(id, `the process that starts it ${reason}`)
   }
 
-  /** Kills a git, and fails what is still awaited of it. */
+  /** Kills a git process, and rejects its pending promises. */
   #fail(id: number, reason: string): void {
     const run = this.#runs.get(id)
     if (run === undefined) return

@@ -1,7 +1,6 @@
 /** All environment variables of a process. It inherits none of ours. */
 export type Environment = Readonly<Record<string, string>>
 
-/** Where a git runs. */
 export interface GitContext {
   readonly cwd: string
   readonly env: Environment
@@ -31,5 +30,5 @@ export type LauncherReport =
   | ({ readonly kind: 'exited' } & GitExit)
   | { readonly kind: 'failed'; readonly reason: string }
 
-/** A message with the number of the git that it is about. */
+/** A message with the id of the git run that it concerns. */
 export type Numbered<Message> = Message & { readonly id: number }
