@@ -11,9 +11,9 @@ import type { IndexCache } from './index-cache.ts'
 import { purgeSharedRepository } from './shared-tags.ts'
 import type { SharedUsage } from './shared-usage.ts'
 
-const AT_ONCE = 8
+const CONCURRENCY = 8
 
-/** Bytes, and milliseconds since the last use. */
+/** `maxSize` is in bytes, and `maxAge` in milliseconds since the last use. */
 export interface BucketLimits {
   readonly maxSize?: number | undefined
   readonly maxAge?: number | undefined
@@ -36,8 +36,8 @@ export class BucketCleanup {
   }
 
   /**
-   * Deletes the `released` blobs, and old ones that no record names. A blob that any record needs stays, because equal bytes share
-   * one blob. Returns the index, the sizes of the remaining blobs, and the deleted digests.
+   * Deletes the `released` blobs, and old blobs that no record references. A referenced blob always stays, because
+   * items with equal bytes share it. Returns the index, the sizes of the remaining blobs, and the deleted digests.
    */
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
@@ -48,10 +48,10 @@ export class BucketCleanup {
       log.warn(
         'the bucket has invalid records; archives without a record are kept until the invalid records are replaced',
       )
-    const doomed = new Set(released)
+    const releasedDigests = new Set(released)
     const objects = new Map<string, BlobObject>(blobs.map((blob) => [blob.name, blob]))
     // A listing may lack the newest objects.
-    for (const digest of doomed) {
+    for (const digest of releasedDigests) {
       const name = blobName(digest)
       if (!objects.has(name)) objects.set(name, { name, digest, size: 0, modifiedAt: Infinity })
     }
@@ -59,7 +59,9 @@ export class BucketCleanup {
     const findKept = (among: readonly BlobObject[]): Set<BlobObject> => {
       const [isNeeded, { isComplete }] = [index.findNeeded(), index]
       return new Set(
-        among.filter((each) => isNeeded(each.digest) || !(doomed.has(each.digest) || (isComplete && isOld(each)))),
+        among.filter(
+          (each) => isNeeded(each.digest) || !(releasedDigests.has(each.digest) || (isComplete && isOld(each))),
+        ),
       )
     }
     const kept = findKept([...objects.values()])
@@ -67,8 +69,8 @@ export class BucketCleanup {
     const names = await store.blobs.delete(candidates, async () => {
       index = (await indexCache.current()).index
       const needed = findKept(candidates)
-      // Older replicas ignore announcements. They upload an old blob again before they give it a record.
-      await each(candidates.filter(isOld), { atOnce: AT_ONCE, signal }, async (object) => {
+      // Older replicas ignore announced deletions. Instead, they upload an old blob again before writing its record.
+      await each(candidates.filter(isOld), { atOnce: CONCURRENCY, signal }, async (object) => {
         const stored = await store.waits.patiently(() => store.bucket.stat(object.name))
         if (stored !== undefined && !isOld(stored)) needed.add(object)
       })
@@ -82,7 +84,7 @@ export class BucketCleanup {
     return { index, sizes, deleted }
   }
 
-  /** As `run`, unless another replica has done so within `scanEveryMs`. */
+  /** Calls `run`, unless a replica has started a cleanup within `scanEveryMs`. */
   async runIfDue(): Promise<void> {
     const { records, bucket, scanEveryMs } = this.#parts.store
     let isDue = false
@@ -105,7 +107,7 @@ export class BucketCleanup {
     const now = store.bucket.now()
     let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
     const chosen: string[] = []
-    for (const { name, bytes, usedAt } of this.#candidates(index, sizes)) {
+    for (const { name, bytes, usedAt } of this.#listEvictionCandidates(index, sizes)) {
       // An item in use would only be fetched again.
       if (now - usedAt < store.scanEveryMs) break
       if (size <= maxSize && now - Math.max(usedAt, usage.knownSince(name) ?? now) <= maxAge) continue
@@ -117,7 +119,7 @@ export class BucketCleanup {
   }
 
   /** Items that are not pinned, the least recently used first. Items that share a blob count as one. */
-  #candidates({ items, repositories }: BucketIndex, sizes: ReadonlyMap<string, number>) {
+  #listEvictionCandidates({ items, repositories }: BucketIndex, sizes: ReadonlyMap<string, number>) {
     const { usage, pins } = this.#parts
     const usedAt = ({ name, cachedAt }: { name: string; cachedAt: number }): number =>
       pins.isPinned(name) ? Infinity : Math.max(cachedAt, usage.of(name).lastUsedAt ?? 0)
@@ -148,7 +150,7 @@ export class BucketCleanup {
     }
     for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
-        each(items, { atOnce: AT_ONCE, signal }, async (item) => {
+        each(items, { atOnce: CONCURRENCY, signal }, async (item) => {
           await store.waits.patiently(() => evict(item)).catch(skipInvalid)
           log.info({ item }, 'evicted an item from the bucket')
         })

@@ -10,29 +10,29 @@ import { type RecordState, skipInvalid } from '../store/bucket/signed-records.ts
 import type { RecordKey } from '../store/record-store.ts'
 import type { IndexedKind, RecordSummary, StoredKind, StoredRow } from './record-summary.ts'
 
-const READS_AT_ONCE = 16
-/** The saved copy is a cache by ETag, so a piece that is missing or outdated costs only reads. */
-const SAVED = ['index', '1']
-const RECORDS_PER_PIECE = 500
-/** The copy is saved again after reading this many records that it lacks, or 5% of all if that is more. */
+const CONCURRENT_READS = 16
+/** The saved index is only a cache by ETag, so a missing or outdated chunk just causes more reads. */
+const SAVED_INDEX_KEY = ['index', '1']
+const RECORDS_PER_CHUNK = 500
+/** The index is saved again when this many records are unsaved, or 5% of all records if that is more. */
 const MIN_UNSAVED = 200
 
-const Piece = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
+const ChunkSchema = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
 
-/** Every kind of record that names blobs. A blob that none of them names is deleted. */
+/** Every kind of record that references blobs. A blob that no such record references is deleted. */
 export type IndexedKinds = { readonly [K in StoredKind]: IndexedKind<K> }
 
 interface Entry {
   readonly etag: string
-  /** Missing in the saved copy. */
+  /** Missing in entries from the saved index. */
   readonly generation?: number
-  /** A `RecordSummary` as JSON, which needs far less memory than objects. Undefined for an invalid record. */
+  /** A `BucketRecordSummary` as JSON, which needs far less memory than objects. Undefined for an invalid record. */
   readonly text: string | undefined
 }
 
 type IndexedItem = CachedItem & { readonly entry: Entry }
 
-/** What the records in the bucket say, in memory, as of the last `update`. */
+/** An in-memory index of the records in the bucket, as of the last `update`. */
 export class BucketIndex {
   /** Packages and modules. */
   readonly items = new ItemIndex()
@@ -58,16 +58,16 @@ export class BucketIndex {
     return [...this.#entries.values()].every(({ text }) => text !== undefined)
   }
 
-  /** Returns a test for whether any record needs a blob. */
+  /** Returns a function that checks whether any record references a blob. */
   findNeeded(): (digest: string) => boolean {
     const others = new Set([...this.#otherBlobs.values()].flat())
     return (digest) => others.has(digest) || this.items.ownersOf(digest as Sha256).length > 0
   }
 
-  /** As `ItemIndex.page`, with all details. */
+  /** Like `ItemIndex.page`, but returns complete rows. */
   page<K extends ItemKind>(query: ItemQuery & { kind: K }): ListPage<StoredRow<K>> {
     const { items, next } = this.items.page(query)
-    const rowsOf = ({ entry, name }: IndexedItem) => parse(entry).rows.filter(({ item }) => item === name)
+    const rowsOf = ({ entry, name }: IndexedItem) => parseSummary(entry).rows.filter(({ item }) => item === name)
     return { items: (items as IndexedItem[]).flatMap(rowsOf) as StoredRow<K>[], next }
   }
 
@@ -86,7 +86,7 @@ export class BucketIndex {
     this.listingMs = performance.now() - startedAt
     // A listing may lack the newest records, so only a read shows that one is gone.
     const keys = [...changed, ...Array.from(gone, (name) => name.split('\0'))]
-    await each(keys, { atOnce: READS_AT_ONCE, signal }, async (key) => {
+    await each(keys, { atOnce: CONCURRENT_READS, signal }, async (key) => {
       const before = this.#entries.get(key.join('\0'))
       const state = await records.inspect(key)
       if (this.#entries.get(key.join('\0')) === before) this.#apply(key, state)
@@ -98,7 +98,7 @@ export class BucketIndex {
     }
   }
 
-  /** Takes a state of any record. The response to a write can arrive after a read has found a later state. */
+  /** Accepts records of any kind. The response to a write can arrive after a read has found a later state. */
   applyIfNewer(key: RecordKey, state: RecordState): void {
     if (state.generation > (this.#entries.get(key.join('\0'))?.generation ?? 0)) this.#apply(key, state)
   }
@@ -122,12 +122,12 @@ export class BucketIndex {
   #set(key: RecordKey, entry: Entry | undefined): void {
     const [name, kind] = [key.join('\0'), this.#kindOf(key)]
     if (kind === undefined) return
-    for (const { item } of parse(this.#entries.get(name)).rows)
+    for (const { item } of parseSummary(this.#entries.get(name)).rows)
       this.repositories.delete(item) || this.items.delete(item)
     this.#otherBlobs.delete(name)
     if (entry === undefined) return void this.#entries.delete(name)
     this.#entries.set(name, entry)
-    const { rows, otherBlobs } = parse(entry)
+    const { rows, otherBlobs } = parseSummary(entry)
     if (otherBlobs.length > 0) this.#otherBlobs.set(name, otherBlobs)
     for (const row of rows) {
       if (!('digest' in row)) this.repositories.set(row.item, row)
@@ -140,8 +140,8 @@ export class BucketIndex {
 
   async #load(): Promise<void> {
     const { records } = this.#store
-    for (const { key } of await records.list(SAVED)) {
-      for (const [recordKey, etag, text] of (await records.read(key, Piece).catch(skipInvalid)) ?? [])
+    for (const { key } of await records.list(SAVED_INDEX_KEY)) {
+      for (const [recordKey, etag, text] of (await records.read(key, ChunkSchema).catch(skipInvalid)) ?? [])
         this.#set(recordKey, { etag, text })
     }
   }
@@ -150,21 +150,21 @@ export class BucketIndex {
   async #save(): Promise<void> {
     const { records } = this.#store
     const names = [...this.#entries.keys()].sort()
-    const outdated = new Set((await records.list(SAVED)).map(({ key }) => key.at(-1) ?? ''))
-    for (let start = 0; start < names.length; start += RECORDS_PER_PIECE) {
-      const piece = names.slice(start, start + RECORDS_PER_PIECE).flatMap((name): z.infer<typeof Piece> => {
+    const outdated = new Set((await records.list(SAVED_INDEX_KEY)).map(({ key }) => key.at(-1) ?? ''))
+    for (let start = 0; start < names.length; start += RECORDS_PER_CHUNK) {
+      const chunk = names.slice(start, start + RECORDS_PER_CHUNK).flatMap((name): z.infer<typeof ChunkSchema> => {
         const { etag = '', text } = this.#entries.get(name) ?? {}
         return text === undefined ? [] : [[name.split('\0'), etag, text]]
       })
-      const name = String(start / RECORDS_PER_PIECE).padStart(5, '0')
+      const name = String(start / RECORDS_PER_CHUNK).padStart(5, '0')
       outdated.delete(name)
-      await records.update([...SAVED, name], z.unknown(), () => piece, { repair: true })
+      await records.update([...SAVED_INDEX_KEY, name], z.unknown(), () => chunk, { repair: true })
     }
-    for (const name of outdated) await records.delete([...SAVED, name])
+    for (const name of outdated) await records.delete([...SAVED_INDEX_KEY, name])
   }
 }
 
-function parse(entry: Entry | undefined): RecordSummary {
+function parseSummary(entry: Entry | undefined): RecordSummary {
   return entry?.text === undefined ? { rows: [], otherBlobs: [] } : JSON.parse(entry.text)
 }
 

@@ -3,45 +3,51 @@ import { z } from 'zod'
 import { each } from '../../base/concurrency/each.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 
-const READS_AT_ONCE = 16
+const CONCURRENT_READS = 16
 
-const WithBundle = z.object({ bundle: z.object({ digest: z.string() }) })
+const BundleReferenceSchema = z.object({ bundle: z.object({ digest: z.string() }) })
 
-/** Deletes bundles from the bucket. Bundles are replaced often, so it reads only the records of repositories, not the whole index. */
+/**
+ * Deletes git bundles from the bucket. Bundles are replaced often, so it reads only the records of repositories, not
+ * the whole index.
+ */
 export class BundleRemoval {
   readonly #store: SharedStore
   readonly #shutdown: AbortSignal
-  /** The digest that a record names, or nothing. By name and ETag. */
-  readonly #named = new LRUCache<string, string>({ max: 20_000 })
+  /** The bundle digest in each record, or an empty string. By record name and ETag. */
+  readonly #referencedDigests = new LRUCache<string, string>({ max: 20_000 })
 
   constructor(store: SharedStore, shutdown: AbortSignal) {
     this.#store = store
     this.#shutdown = shutdown
   }
 
-  /** Keeps those that a record names: a fork can have the same bundle. @throws MirrorError `BUCKET_*` */
+  /**
+   * Keeps bundles that a record references, because a fork can have the same bundle.
+   * @throws MirrorError `BUCKET_*`
+   */
   async delete(digests: Iterable<string>): Promise<void> {
     const { blobs, waits } = this.#store
     const objects: { name: string; digest: string }[] = []
     for (const digest of digests) objects.push(...(await Array.fromAsync(blobs.list(digest))))
     await blobs.delete(objects, async () => {
-      const named = await waits.patiently(() => this.#findNamed())
-      return new Set(objects.filter(({ digest }) => named.has(digest)))
+      const referenced = await waits.patiently(() => this.#findReferenced())
+      return new Set(objects.filter(({ digest }) => referenced.has(digest)))
     })
   }
 
-  async #findNamed(): Promise<Set<string>> {
+  async #findReferenced(): Promise<Set<string>> {
     const { records } = this.#store
-    const named = new Set<string>()
-    await each(records.scan(['git']), { atOnce: READS_AT_ONCE, signal: this.#shutdown }, async ({ key, etag }) => {
-      const nameAt = (state: string): string => `${key.join('/')} ${state.replaceAll('"', '')}`
-      const known = this.#named.get(nameAt(etag))
-      if (known !== undefined) return void named.add(known)
+    const referenced = new Set<string>()
+    await each(records.scan(['git']), { atOnce: CONCURRENT_READS, signal: this.#shutdown }, async ({ key, etag }) => {
+      const cacheKey = (state: string): string => `${key.join('/')} ${state.replaceAll('"', '')}`
+      const known = this.#referencedDigests.get(cacheKey(etag))
+      if (known !== undefined) return void referenced.add(known)
       const state = await records.inspect(key)
-      const digest = WithBundle.safeParse(state?.content).data?.bundle.digest ?? ''
-      named.add(digest)
-      if (state !== undefined) this.#named.set(nameAt(state.etag), digest)
+      const digest = BundleReferenceSchema.safeParse(state?.content).data?.bundle.digest ?? ''
+      referenced.add(digest)
+      if (state !== undefined) this.#referencedDigests.set(cacheKey(state.etag), digest)
     })
-    return named
+    return referenced
   }
 }

@@ -25,12 +25,18 @@ export interface FleetParts {
   readonly pins: { isPinned(item: string): boolean }
   /** A replica keeps a pinned copy that was purged before the pin was known, and puts it back into the bucket. */
   readonly sharedPins: Pick<SharedPins, 'isStillPinned' | 'readAll'>
-  /** By item name. An older replica can put such a version into the bucket again, from its directory or an import. */
+  /**
+   * Takes an item name. An older replica can restore an unpublished version to the bucket, from its data directory or
+   * an import.
+   */
   readonly isUnpublished: (name: string) => Promise<boolean>
   readonly removal: ItemRemoval
-  /** Deletes a blob from the bucket in the background, unless a record needs it. For an upload that ended after a purge. */
+  /**
+   * Deletes a blob from the bucket in the background, unless a record needs it. Used when an upload finishes after a
+   * purge.
+   */
   readonly releaseBlob: (digest: string) => void
-  /** Call it when something was cached. Runs `SharedVersions.remember` in the background. */
+  /** Call it when an item was cached. Runs `SharedVersionLists.cacheList` in the background. */
   readonly rememberVersions: (item: ItemAddress) => void
   readonly metadata: MetadataCache
   readonly observer: MirrorObserver
@@ -40,21 +46,24 @@ export interface FleetParts {
 
 export interface VersionPurge {
   readonly forget: boolean
-  /** With `forget`: replicas give up pinned copies too. */
+  /** With `forget`, replicas remove pinned copies too. */
   readonly overrulesPins?: boolean
-  /** Called with each item, possibly several times. Returns false if it stays. */
+  /** Called with each item, possibly several times. Returns false to keep the item. */
   readonly claim: (item: Pick<CachedItem, 'name' | 'digest' | 'size'>) => boolean
 }
 
-/** The versions of one address in the bucket. `pull`, `exchange`, `accept` and `purge` are as in `ReleaseSync`. */
+/**
+ * Operations on the versions of one provider or module in the bucket. `ReleaseBucketSync` describes `pull`, `exchange`,
+ * `accept` and `purge`.
+ */
 export interface SharedAddress {
-  /** Where its versions are. */
+  /** The key prefix of the version records. */
   readonly key: RecordKey
   pull(version: Version): Promise<unknown>
   exchange(version: Version): Promise<unknown>
   accept<T>(version: Version, refresh: () => Promise<T>): Promise<T>
   purge(version: Version, purge: VersionPurge): Promise<boolean>
-  /** Forgets what is recorded about the address itself. True if there was anything. */
+  /** Forgets the record of the address itself. Returns true if there was one. */
   forget?(): Promise<boolean>
   /** Makes sure that the bucket has a cached item. */
   publish(part: Part): Promise<void>

@@ -23,36 +23,42 @@ import {
   UNKNOWN,
 } from './shared-tags.ts'
 
-/** How long a list of repositories waits for the bucket, if it is optional. */
-const BRIEF_MS = 1_500
+/** How long a list of repositories waits for the bucket when the bucket is optional. */
+const OPTIONAL_LIST_TIMEOUT_MS = 1_500
 /** A bundle has the whole history, so a busy branch alone replaces it no more often than this. */
-const BUNDLE_MS = 10 * 60_000
+const MIN_BUNDLE_INTERVAL_MS = 10 * 60_000
 
 interface Update {
   readonly address: RepositoryAddress
-  /** What the bucket said when the update began. */
+  /** The bucket's record when the update began. */
   readonly seen: SharedRepository
   readonly accepted?: string | undefined
   readonly wanted?: UpdateOptions['wanted']
   readonly signal: AbortSignal
 }
 
-/** The source of a replica. Each has its own copies; the bucket has the frozen tags and a bundle of each repository. */
+/**
+ * Fetches git repositories for a replica. Each replica has its own copies, and the bucket has the frozen tags and a
+ * bundle of each repository.
+ */
 export class FleetSource implements RepositorySource {
   readonly #parts: FleetSourceParts
   readonly #shared: SharedTags
   readonly #bundles: SharedBundles
-  readonly #removal: BundleRemoval
+  readonly #bundleRemover: BundleRemoval
   readonly #listings = new SingleFlight<string[]>()
 
   constructor(parts: FleetSourceParts) {
     this.#parts = parts
     this.#shared = new SharedTags(parts)
-    this.#removal = new BundleRemoval(parts.store, parts.shutdown)
-    this.#bundles = new SharedBundles(parts, this.#shared, this.#removal)
+    this.#bundleRemover = new BundleRemoval(parts.store, parts.shutdown)
+    this.#bundles = new SharedBundles(parts, this.#shared, this.#bundleRemover)
   }
 
-  /** From now on, `updates` hears what operators do at any replica. Every update reads the record too, so none is missed. */
+  /**
+   * Notifies `updates` of operators' changes at any replica. Every update also reads the record, so no change is
+   * missed.
+   */
   follow(updates: RepositoryUpdates): void {
     const { store, space } = this.#parts
     const syncAll = async (): Promise<void> => {
@@ -88,7 +94,7 @@ export class FleetSource implements RepositorySource {
     const list = (): Promise<string[]> => this.#shared.list(host)
     if (isRequired) return await this.#listings.run(host, () => waits.patiently(list)).done
     try {
-      return await waits.within(BRIEF_MS, list)
+      return await waits.within(OPTIONAL_LIST_TIMEOUT_MS, list)
     } catch (error) {
       if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
       throw error
@@ -96,24 +102,28 @@ export class FleetSource implements RepositorySource {
   }
 
   async restore(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
-    await this.#takeBundle({ address, seen: await this.#read(address, signal), signal })
+    await this.#importBundle({ address, seen: await this.#read(address, signal), signal })
   }
 
   async fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy> {
     const { store, sources } = this.#parts
-    const update = { ...request, address, seen: await this.#readFor(address, request, signal), signal }
+    const update = { ...request, address, seen: await this.#readForRequest(address, request, signal), signal }
     // The next bundle must keep the commits that were just pinned at another replica.
     if (request.by === 'operator') await store.waits.patiently(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
     if (request.by === 'operator') await this.#share(update)
-    else store.waits.later('upload a git bundle', this.#bundles.publish(address, { ...update, maxAgeMs: BUNDLE_MS }))
+    else
+      store.waits.later(
+        'upload a git bundle',
+        this.#bundles.publish(address, { ...update, maxAgeMs: MIN_BUNDLE_INTERVAL_MS }),
+      )
     return updated
   }
 
   async import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy> {
     const update = { address, seen: await this.#read(address, signal), signal }
     // The new bundle must also have what was imported at other replicas.
-    await this.#takeBundle(update)
+    await this.#importBundle(update)
     const updated = await this.#parts.copies.import(address, bundle, await this.#options(update))
     await this.#share(update)
     return updated
@@ -121,7 +131,7 @@ export class FleetSource implements RepositorySource {
 
   async purge(address: RepositoryAddress, { forget }: { readonly forget: boolean }): Promise<number> {
     const { record, bundles } = await purgeSharedRepository(this.#parts.store, address, forget)
-    await this.#removal.delete(bundles)
+    await this.#bundleRemover.delete(bundles)
     return await this.#applyPurge(address, record)
   }
 
@@ -131,8 +141,15 @@ export class FleetSource implements RepositorySource {
     return seen
   }
 
-  /** Clients of a cached repository wait only seconds for the bucket. Then the update fails, and they get the copy as it is. */
-  async #readFor(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<SharedRepository> {
+  /**
+   * Clients of a cached repository wait only seconds for the bucket. After that, the update fails and they get the
+   * existing copy.
+   */
+  async #readForRequest(
+    address: RepositoryAddress,
+    request: FetchRequest,
+    signal: AbortSignal,
+  ): Promise<SharedRepository> {
     const { store, copies } = this.#parts
     if (request.accepted !== undefined) return (await this.#read(address, signal).catch(skipInvalid)) ?? UNKNOWN
     if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
@@ -144,28 +161,28 @@ export class FleetSource implements RepositorySource {
   async #fetchOnline(update: Update): Promise<UpdatedCopy> {
     const { copies } = this.#parts
     const { address, signal } = update
-    const askOrigin = async (): Promise<UpdatedCopy> => await copies.update(address, await this.#options(update))
-    const isRestored = !(await copies.has(address)) && (await this.#takeBundle(update))
-    const updated = await askOrigin().catch(async (error: unknown) => {
-      if (!signal.aborted) await this.#takeBundle(update)
+    const fetchFromOrigin = async (): Promise<UpdatedCopy> => await copies.update(address, await this.#options(update))
+    const isRestored = !(await copies.has(address)) && (await this.#importBundle(update))
+    const updated = await fetchFromOrigin().catch(async (error: unknown) => {
+      if (!signal.aborted) await this.#importBundle(update)
       throw error
     })
     // Another replica may have saved a release or a pinned commit that the origin has lost since.
     const lacksCommit = updated.lacksPinned || updated.moved.some(({ cached }) => cached === undefined)
-    if (lacksCommit && (await this.#takeBundle(update))) return { ...(await askOrigin()), isChanged: true }
+    if (lacksCommit && (await this.#importBundle(update))) return { ...(await fetchFromOrigin()), isChanged: true }
     return { ...updated, isChanged: updated.isChanged || isRestored }
   }
 
   async #fetchSealed(update: Update): Promise<UpdatedCopy> {
     const { copies, tags } = this.#parts
     const { address } = update
-    const isChanged = await this.#takeBundle(update)
+    const isChanged = await this.#importBundle(update)
     if (!(await copies.has(address))) throw notCached(formatRepositoryAddress(address))
     const releases = await this.#freeze(update, await tags.read(address))
     return { isChanged, releases, moved: [], overruled: [], followed: [] }
   }
 
-  async #takeBundle({ address, seen, signal }: Update): Promise<boolean> {
+  async #importBundle({ address, seen, signal }: Update): Promise<boolean> {
     return await this.#bundles.take(address, seen, await this.#options({ address, seen, signal }))
   }
 
@@ -177,11 +194,11 @@ export class FleetSource implements RepositorySource {
       wanted,
       signal,
       freeze: (proposed) => this.#freeze(update, proposed),
-      onListed: (renamedTo) => this.#noteRename(update, renamedTo),
+      onListed: (renamedTo) => this.#recordRename(update, renamedTo),
     }
   }
 
-  async #noteRename({ address, seen, signal }: Update, to: RepositoryAddress | undefined): Promise<void> {
+  async #recordRename({ address, seen, signal }: Update, to: RepositoryAddress | undefined): Promise<void> {
     const { store, renames } = this.#parts
     await renames.write(address, to)
     if (!isDeepStrictEqual(to, seen.renamedTo))
@@ -212,7 +229,7 @@ export class FleetSource implements RepositorySource {
     return releases
   }
 
-  /** Makes what an operator did available to all replicas. */
+  /** Makes an operator's change available to all replicas. */
   async #share({ address, seen, accepted, signal }: Update): Promise<void> {
     const { waits, changes } = this.#parts.store
     const isNew = await waits.patiently(() => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }), signal)

@@ -20,7 +20,10 @@ export interface FleetStockParts extends Pick<FleetParts, 'isUnpublished'> {
   readonly maxSize: number | undefined
 }
 
-/** What the bucket has, for listings, statistics and exports. Every method throws MirrorError `BUCKET_*`, or the reason of the signal. */
+/**
+ * The items in the bucket, for listings, statistics and exports. Every method throws MirrorError `BUCKET_*`, or the
+ * signal's abort reason.
+ */
 export class FleetStock {
   readonly #parts: FleetStockParts
 
@@ -28,7 +31,7 @@ export class FleetStock {
     this.#parts = parts
   }
 
-  /** As `Stock.list`. */
+  /** Returns one page of the packages or modules in the bucket. */
   async list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>> {
     const { index, indexedAt } = await this.#recent(signal)
     const { items, next } = index.page({ ...query, kind })
@@ -36,10 +39,10 @@ export class FleetStock {
     return { items: rows as unknown as Rows[K][], next, indexedAt }
   }
 
-  /** As `listRepositories`. */
+  /** Returns one page of the git repositories in the bucket. */
   async listRepositories(query: RepositoryQuery, signal: AbortSignal): Promise<FleetPage<CachedRepository>> {
     const { index, indexedAt } = await this.#recent(signal)
-    const { items, next } = pageOfRepositories(copiesIn(index), query)
+    const { items, next } = pageOfRepositories(listRepositoryCopies(index), query)
     return { items: items.map(({ row }) => ({ ...row, ...describeUse(this.#parts, row.item) })), next, indexedAt }
   }
 
@@ -68,7 +71,7 @@ export class FleetStock {
   /** For the catalog; as recent as the listings. */
   async recentContents(signal: AbortSignal): Promise<FleetContents> {
     const { index } = await this.#recent(signal)
-    return { items: index.items.all(), copies: copiesIn(index) }
+    return { items: index.items.all(), copies: listRepositoryCopies(index) }
   }
 
   /** Unlike the listings, it is never out of date, and has no unpublished version. */
@@ -76,7 +79,7 @@ export class FleetStock {
     const { index } = await untilAborted(this.#parts.indexCache.current(), signal)
     const items = []
     for (const item of index.items.all()) if (!(await this.#parts.isUnpublished(item.name))) items.push(item)
-    return { items, copies: copiesIn(index) }
+    return { items, copies: listRepositoryCopies(index) }
   }
 
   async #recent(signal: AbortSignal) {
@@ -86,7 +89,7 @@ export class FleetStock {
 }
 
 /** Sorted by name. */
-function copiesIn({ repositories }: BucketIndex) {
+function listRepositoryCopies({ repositories }: BucketIndex) {
   return Array.from(repositories, ([name, row]) => {
     const changedAt = Date.parse(row.cachedAt)
     return { name, address: parseRepositoryName(name), bytes: row.size, changedAt, usedAt: changedAt, row }

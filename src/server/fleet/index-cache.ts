@@ -8,10 +8,10 @@ import type { SharedUsage } from './shared-usage.ts'
 
 /** After a listing, the index stays in memory and up to date for this long. */
 const KEEP_MS = 24 * 3_600_000
-/** A replica spends at most about one part in this many on listing the bucket for requests. */
-const REST_FACTOR = 20
-/** A request waits for an update only if the last one was faster than this, and at most twice as long. */
-const QUICK_MS = 500
+/** Between updates for requests, a replica pauses this many times as long as listing the bucket took. */
+const PAUSE_FACTOR = 20
+/** A request waits for an update only if the last listing was faster than this. It waits at most twice as long. */
+const FAST_LISTING_MS = 500
 
 /** The index of the bucket, and when its last update started, on the clock of the bucket. */
 export interface IndexView {
@@ -65,14 +65,17 @@ export class IndexCache {
     this.#keepUntil = performance.now() + KEEP_MS
     if (view === undefined) return await update()
     const { listingMs } = view.index
-    if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, REST_FACTOR * listingMs)) return view
+    if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, PAUSE_FACTOR * listingMs)) return view
     const updating = update()
     waits.later('update the index of the bucket', updating)
-    if (listingMs < QUICK_MS) await settledWithin(updating, 2 * QUICK_MS)
+    if (listingMs < FAST_LISTING_MS) await settledWithin(updating, 2 * FAST_LISTING_MS)
     return this.#view ?? view
   }
 
-  /** Call it regularly. Updates an index that listings use, and drops one that nothing uses. @throws MirrorError `BUCKET_*` */
+  /**
+   * Call it regularly. Updates the index while listings use it, and drops it when it is unused.
+   * @throws MirrorError `BUCKET_*`
+   */
   async maintain(): Promise<void> {
     if (performance.now() < this.#keepUntil) return void (await this.current())
     await this.#serial.run('update', async () => {

@@ -9,12 +9,12 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import { readPieces, SharedJob } from './shared-journal.ts'
 
-const READS_AT_ONCE = 16
+const CONCURRENT_READS = 16
 const WATCH_EVERY_MS = 500
 
 /** A job of any replica, as the last listing showed it. */
 export interface ListedJob extends Pick<SharedJob, 'job' | 'owner'> {
-  /** For how long its record has certainly not been written, on the monotonic clock of this replica. */
+  /** The minimum time since the job's record was last written, on this replica's monotonic clock. */
   readonly silentForMs: number
 }
 
@@ -32,11 +32,11 @@ export class JobDirectory {
   /** All jobs, newest first. Reads only the records that have changed. */
   async list(): Promise<ListedJob[]> {
     const { records } = this.#store
-    const [before, askedAt] = [this.#seen, performance.now()]
+    const [before, requestedAt] = [this.#seen, performance.now()]
     const seen: typeof before = new Map()
     await each(
       await records.list(['jobs']),
-      { atOnce: READS_AT_ONCE, signal: this.#closing },
+      { atOnce: CONCURRENT_READS, signal: this.#closing },
       async ({ key, etag }) => {
         const known = before.get(key.join('/'))
         if (known?.etag === etag) return void seen.set(key.join('/'), known)
@@ -50,18 +50,18 @@ export class JobDirectory {
     )
     this.#seen = seen
     return [...seen.values()]
-      .flatMap(({ shared, since }) => (shared === undefined ? [] : [{ ...shared, silentForMs: askedAt - since }]))
+      .flatMap(({ shared, since }) => (shared === undefined ? [] : [{ ...shared, silentForMs: requestedAt - since }]))
       .sort((a, b) => (a.job.id < b.job.id ? 1 : -1))
   }
 
-  /** @throws MirrorError `ITEM_NOT_FOUND` too, as the next two */
+  /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown job, as do `items` and `events` */
   async get(id: string): Promise<SharedJob> {
     const shared = /^[0-9a-z-]{1,40}$/.test(id) ? await this.#store.records.read(['jobs', id], SharedJob) : undefined
     if (shared === undefined) throw unknownJob(id)
     return shared
   }
 
-  /** While a job runs, only the items that have an outcome. */
+  /** While a job runs, returns only the items that have an outcome. */
   async items(id: string): Promise<JobItems> {
     const { pieces, recent } = await this.get(id)
     const items = new JobItems()
@@ -69,9 +69,9 @@ export class JobDirectory {
     return items
   }
 
-  /** The job, then the outcomes of its items and the job again, until it ends or the signal fires. */
+  /** Yields the job, and then new item outcomes and the updated job, until the job ends or the signal fires. */
   async *events(id: string, signal: AbortSignal): AsyncGenerator<JobEvent, void, undefined> {
-    const [seenPieces, told] = [new Set<string>(), new Map<string, unknown>()]
+    const [seenChunks, reportedOutcomes] = [new Set<string>(), new Map<string, unknown>()]
     let job: Job = (await this.get(id)).job
     yield { event: 'job', data: job }
     while (!isFinal(job.state) && (await sleep(WATCH_EVERY_MS, true, { signal }).catch(() => false))) {
@@ -79,19 +79,19 @@ export class JobDirectory {
       const entries = await readPieces(
         this.#store,
         id,
-        shared.pieces.filter((piece) => !seenPieces.has(piece)),
+        shared.pieces.filter((chunk) => !seenChunks.has(chunk)),
       )
-      for (const piece of shared.pieces) seenPieces.add(piece)
+      for (const chunk of shared.pieces) seenChunks.add(chunk)
       for (const item of itemsIn([...entries, ...shared.recent])) {
-        if (told.get(item.item) !== item.outcome) yield { event: 'item', data: item }
-        told.set(item.item, item.outcome)
+        if (reportedOutcomes.get(item.item) !== item.outcome) yield { event: 'item', data: item }
+        reportedOutcomes.set(item.item, item.outcome)
       }
       job = shared.job
       yield { event: 'job', data: job }
     }
   }
 
-  /** Deletes the ended jobs of a listing that are beyond the limits. */
+  /** Deletes the finished jobs in `listed` that exceed the retention limits. */
   async prune(listed: readonly ListedJob[]): Promise<void> {
     const { records, bucket } = this.#store
     for (const [place, { job }] of listed.filter(({ job }) => isFinal(job.state)).entries()) {

@@ -33,7 +33,6 @@ function summarizeModule(content: unknown): RecordSummary<'module'> | undefined 
   return { rows: [{ ...row, calls: null }], otherBlobs: record.earlier.map(({ digest }) => digest) }
 }
 
-/** For the version lists of modules. */
 export function moduleVersions(parts: FleetParts) {
   return new SharedVersions(parts, {
     keyOf: modulesKey,

@@ -17,11 +17,11 @@ import { assertRequestedSincePurge, PurgedAt, SeenPurges } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
 export const SharedModule = z.object({
-  /** Null after an operator had the version forgotten. */
+  /** Null once an operator has made the fleet forget the version. */
   record: ModuleRecord.nullable(),
   /** Replicas must remove the archive. If it is fetched again, it must have the same files. */
   purged: z.boolean(),
-  /** True once an operator has decided about this version: replicas then give up other copies of it. */
+  /** True once an operator has replaced or forgotten this version. Replicas then discard differing copies. */
   overrules: z.boolean(),
   purgedAt: PurgedAt,
 })
@@ -34,8 +34,8 @@ export interface ModuleSyncParts extends FleetParts {
 }
 
 /**
- * Keeps the modules of this replica and those in the bucket in step, so that all replicas name one digest. Every method makes one
- * try, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
+ * Synchronizes this replica's modules with the bucket, so that all replicas serve the same digest. Every method makes
+ * one attempt, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 export class ModuleSync implements ChangeFollower {
   readonly #parts: ModuleSyncParts
@@ -48,7 +48,7 @@ export class ModuleSync implements ChangeFollower {
     parts.store.changes.follow('module', this)
   }
 
-  /** The record in the bucket, in which an unpublished version counts as forgotten. Changes nothing. */
+  /** Reads the bucket's record, without changing anything. An unpublished version counts as forgotten. */
   async read(id: ModuleId): Promise<SharedModule | undefined> {
     const { store, isUnpublished } = this.#parts
     const shared = await store.records.read(keyOf(id), SharedModule)
@@ -56,35 +56,43 @@ export class ModuleSync implements ChangeFollower {
     return isGone ? { ...shared, ...FORGOTTEN_MODULE } : shared
   }
 
-  /** Caches the fleet's copy, and also the earlier archive `digest` of a branch. Undefined if there is none to take. */
+  /** Caches the fleet's copy, and a branch's earlier archive `digest`. Undefined if the fleet has no usable copy. */
   pull(id: ModuleId, digest?: Sha256): Promise<ModuleRecord | undefined> {
-    return this.#inTurn(id, async () => {
+    return this.#runSerially(id, async () => {
       const shared = await this.read(id)
-      if (shared === undefined || !(await this.#follow(id, shared)) || shared.record === null || shared.purged)
+      if (
+        shared === undefined ||
+        !(await this.#applySharedRecord(id, shared)) ||
+        shared.record === null ||
+        shared.purged
+      )
         return undefined
-      return await this.#copy(id, shared.record, digest)
+      return await this.#cacheLocally(id, shared.record, digest)
     })
   }
 
-  /** As `FleetModules.keep`. `requestedAt` is when the first try began, as `performance.now()`. */
+  /**
+   * Offers a fetched module to the fleet, and returns the record to serve. `requestedAt` is the `performance.now()` of
+   * the first attempt.
+   */
   keep(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
     const change = async (current: SharedModule | undefined) => {
       assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
-      if (current?.record === null) await this.#follow(id, current)
+      if (current?.record === null) await this.#applySharedRecord(id, current)
       assertWanted()
-      return succeed(current, record, before)
+      return nextSharedRecord(current, record, before)
     }
-    return this.#inTurn(id, async () => {
+    return this.#runSerially(id, async () => {
       await store.blobs.upload(record.state.digest, { renew: true })
       const shared = await store.records.update(keyOf(id), SharedModule, change).catch((error: unknown) => {
         if (isMirrorError(error) && error.is('ITEM_PURGED')) releaseBlob(record.state.digest)
         throw error
       })
-      const winner = shared?.record && (await this.#follow(id, shared)) ? shared.record : record
-      const kept = await this.#copy(id, winner)
-      if (kept === undefined || !(await this.#secure(id, kept))) {
+      const winner = shared?.record && (await this.#applySharedRecord(id, shared)) ? shared.record : record
+      const kept = await this.#cacheLocally(id, winner)
+      if (kept === undefined || !(await this.#ensureStored(id, kept))) {
         throw new MirrorError('BUCKET_UNAVAILABLE', `the archive of ${name} vanished from the bucket; try again`, {
           operation: 'read',
         })
@@ -98,31 +106,31 @@ export class ModuleSync implements ChangeFollower {
   /** Makes sure that the bucket has a cached version, or removes it here if the fleet has replaced or purged it. */
   exchange(id: ModuleId): Promise<void> {
     const { store, cachedModules } = this.#parts
-    return this.#inTurn(id, async () => {
+    return this.#runSerially(id, async () => {
       const offer = async (current: SharedModule | undefined) => {
-        if (current === undefined) return await this.#describe(id)
+        if (current === undefined) return await this.#uploadLocalCopy(id)
         if (!current.purged || !current.record || !(await this.#parts.sharedPins.isStillPinned(formatModuleName(id))))
           return undefined
-        const own = (await this.#describe(id))?.record
-        return own ? succeed(current, own, undefined) : undefined
+        const own = (await this.#uploadLocalCopy(id))?.record
+        return own ? nextSharedRecord(current, own, undefined) : undefined
       }
       const shared = await store.records.update(keyOf(id), SharedModule, offer)
-      const own = shared && (await this.#follow(id, shared)) && (await cachedModules.find(id))
-      if (own) await this.#secure(id, own)
+      const own = shared && (await this.#applySharedRecord(id, shared)) && (await cachedModules.find(id))
+      if (own) await this.#ensureStored(id, own)
     })
   }
 
-  /** Runs an operator's `refresh --accept`, and makes its result the copy of all replicas. Replaces an invalid record too. */
+  /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
   async accept<T>(id: ModuleId, refresh: () => Promise<T>): Promise<T> {
     const { records, waits } = this.#parts.store
     const overrule = () =>
-      this.#inTurn(id, async () => {
-        const own = await this.#describe(id)
-        // A version that was forgotten or unpublished meanwhile stays so.
+      this.#runSerially(id, async () => {
+        const own = await this.#uploadLocalCopy(id)
+        // Do not restore a version that was forgotten or unpublished meanwhile.
         const change = (current?: SharedModule) =>
           own && current?.record !== null ? { ...own, overrules: true } : undefined
         await waits.patiently(() => records.update(keyOf(id), SharedModule, change, { repair: true }))
-        if (own?.record) await this.#secure(id, own.record)
+        if (own?.record) await this.#ensureStored(id, own.record)
       })
     await this.pull(id).catch((error: unknown) => skipInvalid(error) ?? overrule())
     const result = await refresh()
@@ -130,14 +138,17 @@ export class ModuleSync implements ChangeFollower {
     return result
   }
 
-  /** Purges a version in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
+  /**
+   * Purges a version from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
+   * if the version is unknown.
+   */
   purge(id: ModuleId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
     const { store, cachedModules } = this.#parts
-    return this.#inTurn(id, async () => {
+    return this.#runSerially(id, async () => {
       const own = (await cachedModules.find(id)) ?? null
       if (own === null && !overrulesPins && (await store.records.etag(keyOf(id))) === undefined) return false
       const change = (current: SharedModule | undefined) => {
-        // In every release, a pin protects a copy from `purged`, but not from `overrules`.
+        // In every Terramirror release, a pin protects a copy from `purged`, but not from `overrules`.
         if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
@@ -147,7 +158,7 @@ export class ModuleSync implements ChangeFollower {
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
       const shared = await store.records.update(keyOf(id), SharedModule, change, { repair: forget })
-      if (shared !== undefined) await this.#follow(id, shared)
+      if (shared !== undefined) await this.#applySharedRecord(id, shared)
       return true
     })
   }
@@ -165,12 +176,12 @@ export class ModuleSync implements ChangeFollower {
     }
   }
 
-  #inTurn<T>(id: ModuleId, work: () => Promise<T>): Promise<T> {
+  #runSerially<T>(id: ModuleId, work: () => Promise<T>): Promise<T> {
     return this.#serial.run(formatModuleName(id), work)
   }
 
-  /** The copy of this replica, after uploading its archive. */
-  async #describe(id: ModuleId): Promise<SharedModule | undefined> {
+  /** Uploads this replica's archive, and returns a bucket record for it. */
+  async #uploadLocalCopy(id: ModuleId): Promise<SharedModule | undefined> {
     const { store, cachedModules } = this.#parts
     const record = await cachedModules.find(id)
     return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
@@ -179,28 +190,28 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** Call it after the record was written or read. False if neither the bucket nor this replica has the archive. */
-  async #secure(id: ModuleId, { state: { digest } }: ModuleRecord): Promise<boolean> {
+  async #ensureStored(id: ModuleId, { state: { digest } }: ModuleRecord): Promise<boolean> {
     const { store, releaseBlob } = this.#parts
     const result = await store.blobs.secure(digest)
     if (result === 'uploaded' && (await this.read(id))?.purged) releaseBlob(digest)
     return result !== 'lost'
   }
 
-  async #copy(id: ModuleId, record: ModuleRecord, also?: Sha256): Promise<ModuleRecord | undefined> {
+  async #cacheLocally(id: ModuleId, record: ModuleRecord, earlierDigest?: Sha256): Promise<ModuleRecord | undefined> {
     const { store, cachedModules, holds, rememberVersions } = this.#parts
     const digests = statesOf(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined
-    if (also !== undefined && digests.includes(also)) await store.blobs.download(also)
+    if (earlierDigest !== undefined && digests.includes(earlierDigest)) await store.blobs.download(earlierDigest)
     using version = await cachedModules.lock(id)
     if (version.items.length === 0 || !isDeepStrictEqual(version.recalled, record)) await version.save(record)
     rememberVersions({ kind: 'module', address: id.address })
     return record
   }
 
-  /** Gives up what the fleet has purged or replaced. False if this replica has other files, which stay. */
-  async #follow(id: ModuleId, { record, purged, overrules, purgedAt }: SharedModule): Promise<boolean> {
+  /** Discards a copy that the fleet has purged or replaced. False if this replica keeps conflicting files. */
+  async #applySharedRecord(id: ModuleId, { record, purged, overrules, purgedAt }: SharedModule): Promise<boolean> {
     const { cachedModules, removal, observer, log } = this.#parts
     const name = formatModuleName(id)
     const item = { kind: 'module', ...id } as const
@@ -212,7 +223,7 @@ export class ModuleSync implements ChangeFollower {
     if (purged && (await removal.removeVersion(item, 'purged', { forget: false })).pinned.length > 0) return true
     if (record !== null && !isChanged(own.state, record.state)) {
       // A branch has moved, or the same files were packed differently.
-      if (!purged && own.state.digest !== record.state.digest) await this.#copy(id, record)
+      if (!purged && own.state.digest !== record.state.digest) await this.#cacheLocally(id, record)
       return true
     }
     if (overrules) {
@@ -220,17 +231,20 @@ export class ModuleSync implements ChangeFollower {
       return true
     }
     observer.releaseChanged(name)
-    const facts = { module: name, held: own.state.digest, offered: record?.state.digest }
+    const fields = { module: name, held: own.state.digest, offered: record?.state.digest }
     log.error(
-      facts,
+      fields,
       'the bucket has different files than this replica; "terramirror refresh --accept" resolves this for all replicas',
     )
     return false
   }
 }
 
-/** The next record in the bucket; undefined if the current one stays. Only a replica that started from it may replace it. */
-function succeed(
+/**
+ * Returns the bucket's next record, or undefined to keep the current record. A replica may replace only the record that
+ * its fetch started from.
+ */
+function nextSharedRecord(
   current: SharedModule | undefined,
   record: ModuleRecord,
   before: ModuleRecord | undefined,
@@ -239,11 +253,11 @@ function succeed(
   const { state } = current.record
   if (state.digest !== before?.state.digest && !(current.purged && state.digest === record.state.digest))
     return undefined
-  // Other files get this far only if an operator accepted them.
+  // Changed files get this far only if an operator accepted them.
   return { record, purged: false, overrules: current.overrules || isChanged(state, record.state) }
 }
 
-/** Where the versions of a module are in the bucket. */
+/** The key prefix of a module's versions in the bucket. */
 export function modulesKey({ hostname, namespace, name, targetSystem }: ModuleAddress): RecordKey {
   return ['modules', hostname, namespace, name, targetSystem]
 }

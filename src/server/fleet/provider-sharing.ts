@@ -55,7 +55,6 @@ function summarizeRelease(
   return summary
 }
 
-/** For the version lists of providers. */
 export function providerVersions(parts: FleetParts) {
   return new SharedVersions(parts, {
     keyOf: releasesKey,

@@ -10,8 +10,8 @@ const CLOCK_ERROR_MS = 1_000
 export const PurgedAt = z.number().optional()
 
 /**
- * A fetch outlives its clients, and can wait for the bucket for a minute. It must not bring back what an operator has purged since
- * the last request for it, at `requestedAt` of `performance.now()`.
+ * A fetch outlives its clients, and can wait a minute for the bucket. It must not restore an item that an operator
+ * purged after the last request for it. `requestedAt` is that request's `performance.now()`.
  * @throws MirrorError `ITEM_PURGED`
  */
 export function assertRequestedSincePurge(
@@ -22,7 +22,7 @@ export function assertRequestedSincePurge(
   if (bucket.now() - purgedAt + CLOCK_ERROR_MS < performance.now() - requestedAt) throw purgedMeanwhile(item)
 }
 
-/** Tells what a replica fetched before a version was forgotten from what it has fetched since. */
+/** Distinguishes copies that a replica fetched before a version was forgotten from copies fetched afterward. */
 export class SeenPurges {
   readonly #seen = new LRUCache<string, number>({ max: 1_000 })
 

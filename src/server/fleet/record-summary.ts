@@ -3,7 +3,7 @@ import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Rows } from '../operations/kinds/kind.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
-/** Everything that the bucket stores archives of. */
+/** The kinds of items whose archives the bucket stores. */
 export type StoredKind = ItemKind | 'repository'
 
 /** A row of a listing without usage and pins, which change independently of the record. */
@@ -11,7 +11,7 @@ export type StoredRow<K extends StoredKind = StoredKind> = {
   [Each in K]: Omit<(Rows & { repository: CachedRepository })[Each], 'lastUsedAt' | 'hits' | 'pins'>
 }[K]
 
-/** What the index of the bucket keeps of one record. */
+/** The part of a record that the bucket index stores. */
 export interface RecordSummary<K extends StoredKind = StoredKind> {
   /** The items whose archives are in the bucket. */
   readonly rows: StoredRow<K>[]
@@ -21,7 +21,7 @@ export interface RecordSummary<K extends StoredKind = StoredKind> {
 
 /** The records of one kind in the bucket. */
 export interface IndexedKind<K extends StoredKind> {
-  /** The directory that has all of them. */
+  /** The bucket directory that contains these records. */
   readonly root: string
   /** `writtenAt` is in milliseconds since 1970. Undefined if the content is not such a record. */
   summarize(content: unknown, record: { key: RecordKey; writtenAt: number }): RecordSummary<K> | undefined
@@ -30,7 +30,6 @@ export interface IndexedKind<K extends StoredKind> {
 /** The summary of a record that needs no blob. */
 export const NOTHING_STORED: RecordSummary<never> = { rows: [], otherBlobs: [] }
 
-/** All blobs that a record needs. */
 export function blobsIn({ rows, otherBlobs }: RecordSummary): string[] {
   return [...rows.flatMap((row) => ('digest' in row ? row.digest : [])), ...otherBlobs]
 }

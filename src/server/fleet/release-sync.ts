@@ -33,15 +33,15 @@ export interface ReleaseSyncParts extends FleetParts {
   readonly trust: SharedTrust
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
-  /** A function, because `Releases` is made of the fleet too. */
+  /** A function, because `ReleaseCache` in turn depends on the fleet. */
   readonly releases: () => Pick<Releases, 'adopt'>
 }
 
 type Change = (shared: SharedRelease | undefined, cached: CachedVersion) => Promise<SharedRelease | undefined>
 
 /**
- * Keeps the releases of this replica and those in the bucket in step. The first replica with a verified archive creates the
- * record, and all others take it. Every method makes one try, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
+ * Synchronizes this replica's releases with the bucket. The first replica with a verified archive creates the record,
+ * and the others adopt it. Every method makes one attempt, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 export class ReleaseSync implements ChangeFollower {
   readonly #parts: ReleaseSyncParts
@@ -66,30 +66,33 @@ export class ReleaseSync implements ChangeFollower {
     return isPurged(shared, id)
   }
 
-  /** Takes what the bucket has. True if it has a release. */
+  /** Applies the bucket's record to this replica. Returns true if the bucket has the release. */
   async pull(id: ReleaseId): Promise<boolean> {
     const shared = await this.#update(id, async () => undefined)
     if (!shared?.release) await this.#parts.trust.pull(id.address)
     return Boolean(shared?.release)
   }
 
-  /** Adds what this replica has frozen to the bucket, and takes what the bucket has. Returns the record in the bucket. */
+  /** Adds this replica's frozen release to the bucket's record, then applies and returns that record. */
   exchange(id: ReleaseId): Promise<SharedRelease | undefined> {
     return this.#update(id, async (shared, cached) => {
       if (cached.frozen === undefined) return undefined
       const restored = shared && (await this.#restorePinned(id, shared, cached))
-      return (await this.#offer(id, restored ?? shared, cached)) ?? restored
+      return (await this.#mergeLocalRelease(id, restored ?? shared, cached)) ?? restored
     })
   }
 
-  /** As `exchange`; also starts the uploads that a crash or an emptied bucket has left open. */
+  /** Like `exchange`, but also starts the uploads that are pending after a crash or an emptied bucket. */
   async repair(id: ReleaseId): Promise<void> {
     for (const [name, { state }] of Object.entries((await this.exchange(id))?.archives ?? {})) {
       if (state === 'fetched') this.#parts.resumeUpload({ ...id, platform: parsePlatform(name) })
     }
   }
 
-  /** As `Replication.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED` too */
+  /**
+   * Freezes the release for the whole fleet, and records the archive as fetched.
+   * @throws also MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED`
+   */
   async freeze(id: PackageId, digest: Sha256, requestedAt: number): Promise<void> {
     const { trust, blobs, store } = this.#parts
     const platform = formatPlatform(id.platform)
@@ -98,10 +101,10 @@ export class ReleaseSync implements ChangeFollower {
       assertRequestedSincePurge(formatPackageName(id), { purgedAt, requestedAt }, store.bucket)
       if (cached.release?.platforms[platform]?.digest !== digest) return undefined
       if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
-      const grown = await this.#offer(id, shared, cached)
-      const next = grown ?? shared
+      const merged = await this.#mergeLocalRelease(id, shared, cached)
+      const next = merged ?? shared
       const state = next?.archives[platform]?.state ?? 'purged'
-      if (next?.release?.platforms[platform]?.digest !== digest || state !== 'purged') return grown
+      if (next?.release?.platforms[platform]?.digest !== digest || state !== 'purged') return merged
       const size = (await blobs.stat(digest))?.size ?? 0
       return { ...next, archives: { ...next.archives, [platform]: { state: 'fetched', size } } }
     })
@@ -119,7 +122,7 @@ export class ReleaseSync implements ChangeFollower {
     return after?.release?.platforms[platform]?.digest === digest && !isPurged(after, id)
   }
 
-  /** Runs an operator's `refresh --accept`, and makes its result the release of all replicas. Replaces an invalid record too. */
+  /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
   accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
     const { store, cachedProviders } = this.#parts
     const key = sharedReleaseKey(id)
@@ -129,9 +132,9 @@ export class ReleaseSync implements ChangeFollower {
       const result = await refresh()
       const cached = await cachedProviders.find(id)
       if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
-      const own = await this.#describe(cached)
+      const own = await this.#toSharedRecord(cached)
       const replace = (shared: SharedRelease | undefined): SharedRelease | undefined => {
-        // It was forgotten or unpublished meanwhile.
+        // The version was forgotten or unpublished meanwhile.
         if (shared?.release === null && !isDeepStrictEqual(shared, before)) return undefined
         const unchanged = Object.entries(shared?.archives ?? {}).filter(
           ([name]) => shared?.release?.platforms[name]?.digest === own.release?.platforms[name]?.digest,
@@ -146,7 +149,10 @@ export class ReleaseSync implements ChangeFollower {
     })
   }
 
-  /** Purges archives in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
+  /**
+   * Purges archives from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
+   * if the version is unknown.
+   */
   async purge(id: ReleaseId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
     const { store, cachedProviders } = this.#parts
     const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await cachedProviders.find(id)).frozen
@@ -154,7 +160,7 @@ export class ReleaseSync implements ChangeFollower {
     const change: Change = async (current, cached) => {
       if (overrulesPins) return { ...FORGOTTEN_RELEASE, overrulesPins, purgedAt: store.bucket.now() }
       if (current?.release === null) return undefined
-      const shared = current ?? (await this.#describe(cached))
+      const shared = current ?? (await this.#toSharedRecord(cached))
       const archives = { ...shared.archives }
       for (const [platform, { state, size }] of Object.entries(archives)) {
         const digest = shared.release?.platforms[platform]?.digest
@@ -188,7 +194,7 @@ export class ReleaseSync implements ChangeFollower {
     const { store, cachedProviders } = this.#parts
     return this.#serial.run(formatReleaseName(id), async () => {
       const next = async (current: SharedRelease | undefined) => {
-        // What was fetched before the version was forgotten must not be offered.
+        // A copy that was fetched before the version was forgotten must not go back into the bucket.
         if (current?.release === null) await this.#apply(id, current)
         return await change(current, await cachedProviders.find(id))
       }
@@ -198,7 +204,7 @@ export class ReleaseSync implements ChangeFollower {
     })
   }
 
-  /** The record without the purge of archives that are pinned and cached here; undefined if there are none. */
+  /** Undoes the record's purge of archives that are pinned and cached here. Undefined if there are none. */
   async #restorePinned(
     id: ReleaseId,
     shared: SharedRelease,
@@ -213,8 +219,8 @@ export class ReleaseSync implements ChangeFollower {
     return isDeepStrictEqual(archives, shared.archives) ? undefined : { ...shared, archives }
   }
 
-  /** The record with what this replica adds; undefined if it adds nothing, or disagrees. */
-  async #offer(
+  /** Merges this replica's release into the record. Undefined if it adds nothing or conflicts. */
+  async #mergeLocalRelease(
     id: ReleaseId,
     shared: SharedRelease | undefined,
     cached: CachedVersion,
@@ -222,11 +228,11 @@ export class ReleaseSync implements ChangeFollower {
     if (cached.release === undefined) return undefined
     if (shared !== undefined && (isOverruled(cached, shared) || findConflict(cached, shared))) return undefined
     if (!shared?.release) await this.#parts.trust.push(id.address, cached.release)
-    const own = await this.#describe(cached)
+    const own = await this.#toSharedRecord(cached)
     return shared === undefined ? own : growShared(shared, own)
   }
 
-  async #describe({ release, archives }: CachedVersion): Promise<SharedRelease> {
+  async #toSharedRecord({ release, archives }: CachedVersion): Promise<SharedRelease> {
     const own: SharedRelease = { release: release ?? null, evidence: {}, archives: {}, overrules: false }
     for (const [platform, { size }] of archives) own.archives[platform] = { state: 'fetched', size }
     for (const digest of release === undefined ? [] : evidenceOf(release)) {
@@ -236,7 +242,7 @@ export class ReleaseSync implements ChangeFollower {
     return own
   }
 
-  /** Makes the directory of this replica follow a record. A missing record changes nothing, nor does an unpublished release. */
+  /** Applies a record to this replica's cache. A missing record or an unpublished release changes nothing. */
   async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
     const { cachedProviders, releases, removal, observer, log } = this.#parts
     const name = formatReleaseName(id)

@@ -2,7 +2,7 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform
 import { type IndexedKind, NOTHING_STORED } from './record-summary.ts'
 import { SharedRepository } from './shared-tags.ts'
 
-/** Git repositories in the index of the bucket. The size of each is that of its bundle. */
+/** Git repositories in the bucket index. A repository's size is the size of its bundle. */
 export const INDEXED_REPOSITORIES: IndexedKind<'repository'> = {
   root: 'git',
   summarize(content, { key: [, origin = '', ...segments] }) {

@@ -13,9 +13,9 @@ import { skipInvalid } from '../store/bucket/signed-records.ts'
 
 const KEY = ['activity', 'all']
 const MAX_BATCH_IDS = 256
-/** `batches` are the latest that were added, so that a repeated write does not count one twice. */
-const Shared = StoredActivity.extend({ batches: z.array(z.string()) })
-const NOTHING: z.infer<typeof Shared> = { hours: [], rejections: [], fetches: [], batches: [] }
+/** `batches` has the IDs of the latest batches, so that a retried write does not count a batch twice. */
+const SharedActivitySchema = StoredActivity.extend({ batches: z.array(z.string()) })
+const NO_ACTIVITY: z.infer<typeof SharedActivitySchema> = { hours: [], rejections: [], fetches: [], batches: [] }
 
 /** The activity of all replicas, as one record in the bucket. Both methods throw MirrorError `BUCKET_*`. */
 export function shareActivity({ records }: SharedStore, recordsCallers: boolean): ActivityStore {
@@ -25,20 +25,20 @@ export function shareActivity({ records }: SharedStore, recordsCallers: boolean)
     async add(batch) {
       const id = ids.get(batch) ?? randomUUID()
       ids.set(batch, id)
-      const change = (current = NOTHING) => {
+      const change = (current = NO_ACTIVITY) => {
         if (current.batches.includes(id)) return undefined
         const before = fromStored(current)
         const sum = new ActivityLog().add(recordsCallers ? before : withoutCallers(before)).add(batch)
         return { ...sum.toRecord(), batches: [...current.batches, id].slice(-MAX_BATCH_IDS) }
       }
-      // An invalid record starts again, which loses only history.
-      await records.update(KEY, Shared, change, { repair: true })
+      // An invalid record is reset, which loses only history.
+      await records.update(KEY, SharedActivitySchema, change, { repair: true })
     },
-    read: async () => fromStored((await records.read(KEY, Shared).catch(skipInvalid)) ?? NOTHING),
+    read: async () => fromStored((await records.read(KEY, SharedActivitySchema).catch(skipInvalid)) ?? NO_ACTIVITY),
   }
 }
 
-/** Copies a line of the audit log to the bucket, in the background. */
+/** Runs in the background. */
 export function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
   const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
   const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]

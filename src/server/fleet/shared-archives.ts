@@ -7,7 +7,7 @@ import type { FleetArchives, Replication } from '../mirror/providers/provider-fl
 import { notCached } from '../mirror/upstreams.ts'
 import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
 
-/** Provider archives on their way into the bucket and out of it. */
+/** Copies provider archives to and from the bucket. */
 export class SharedArchives implements FleetArchives {
   readonly #parts: ReleaseSyncParts
   readonly #sync: ReleaseSync
@@ -33,17 +33,17 @@ export class SharedArchives implements FleetArchives {
     const { waits, blobs, leases } = this.#parts.store
     const isDone = () => blobs.download(digest, signal)
     const countBytes = () => progress.arrived.bytes + (this.#uploaded.get(digest) ?? 0)
-    const turn = new DisposableStack()
-    turn.use(await waits.patiently(() => leases.acquire(digest, { isDone, progress: countBytes, signal }), signal))
+    const resources = new DisposableStack()
+    resources.use(await waits.patiently(() => leases.acquire(digest, { isDone, progress: countBytes, signal }), signal))
     return {
-      uploadEarly: (incoming, size) => turn.use(blobs.uploadEarly(digest, incoming, size)),
+      uploadEarly: (incoming, size) => resources.use(blobs.uploadEarly(digest, incoming, size)),
       freeze: () => waits.patiently(() => this.#sync.freeze(id, digest, progress.requestedAt)),
       publishInBackground: () => {
-        const kept = turn.move()
+        const kept = resources.move()
         const uploading = this.publish(id).finally(() => kept.dispose())
         waits.later(`upload ${formatPackageName(id)} to the bucket`, uploading)
       },
-      [Symbol.dispose]: () => turn.dispose(),
+      [Symbol.dispose]: () => resources.dispose(),
     }
   }
 
@@ -51,7 +51,7 @@ export class SharedArchives implements FleetArchives {
     return this.#parts.store.waits.patiently(() => this.#uploads.run(formatPackageName(id), () => this.#upload(id)))
   }
 
-  /** As `publish`, in the background, a few at a time. */
+  /** Runs `publish` in the background, with limited concurrency. */
   resume(id: PackageId): void {
     this.#parts.store.waits.later(
       `upload ${formatPackageName(id)} to the bucket`,

@@ -11,15 +11,15 @@ import type { Bundle, IncomingBundle, UpdateOptions } from '../upstream/reposito
 import type { BundleRemoval } from './bundle-removal.ts'
 import { type FleetSourceParts, SharedRepository, type SharedTags, UNKNOWN } from './shared-tags.ts'
 
-/** Bundles that are made and uploaded at the same time. */
+/** How many bundles are created and uploaded concurrently. */
 const MAX_UPLOADS = 2
 
 type Contents = Pick<NonNullable<SharedRepository['bundle']>, 'refs' | 'releases'>
 
 export interface PublishOptions {
-  /** The record that the update of the copy began with. */
+  /** The bucket's record when the update of the copy began. */
   readonly seen: SharedRepository
-  /** From this age on, a bundle is replaced if any ref differs. Before, only if it lacks a release. */
+  /** An older bundle is replaced if any ref differs. A newer bundle is replaced only if it lacks a release. */
   readonly maxAgeMs: number
   readonly signal: AbortSignal
 }
@@ -28,22 +28,22 @@ export interface PublishOptions {
 export class SharedBundles {
   readonly #parts: FleetSourceParts
   readonly #shared: SharedTags
-  readonly #removal: BundleRemoval
-  /** The digest of the last bundle that has nothing new for a copy. */
+  readonly #remover: BundleRemoval
+  /** By repository, the digest of the last bundle that had nothing new for the local copy. */
   readonly #known = new LRUCache<string, string>({ max: 10_000 })
   readonly #serial = new SerialByKey()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetSourceParts, shared: SharedTags, removal: BundleRemoval) {
+  constructor(parts: FleetSourceParts, shared: SharedTags, remover: BundleRemoval) {
     this.#parts = parts
     this.#shared = shared
-    this.#removal = removal
+    this.#remover = remover
   }
 
   /**
-   * Adds the bundle of a record to the copy, or creates the copy from it. False if that changed nothing. A damaged bundle is
-   * reported and deleted.
-   * @throws MirrorError `BUCKET_*`, `STORAGE_*`; the reason of the signal
+   * Imports a record's bundle into the local copy, which is created if necessary. Returns false if nothing changed. A
+   * damaged bundle is reported and deleted.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_*`; the signal's abort reason
    */
   async take(address: RepositoryAddress, { bundle }: SharedRepository, options: UpdateOptions): Promise<boolean> {
     const { copies, store, log } = this.#parts
@@ -79,7 +79,7 @@ export class SharedBundles {
     const { copies, store } = this.#parts
     const record = await this.#shared.read(address)
     if (record.purged !== seen.purged || !(await copies.has(address))) return false
-    const own = contentsOf(await copies.commits(address, signal), record)
+    const own = summarizeRefs(await copies.commits(address, signal), record)
     const { bundle } = record
     if (bundle !== undefined && (await store.blobs.has(bundle.digest))) {
       const isSame = bundle.refs === own.refs && bundle.head === (await copies.head(address, signal))
@@ -106,9 +106,9 @@ export class SharedBundles {
     const unneeded = new Set<string>([digest])
     const after = await store.records.update(recordKey(address), SharedRepository, (current = UNKNOWN) => {
       const { purged, bundle, releases } = current
-      const isOvertaken = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
+      const isSuperseded = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
       const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])
-      if (purged !== before.purged || isOvertaken || isOverruled) return undefined
+      if (purged !== before.purged || isSuperseded || isOverruled) return undefined
       if (bundle !== undefined) unneeded.add(bundle.digest)
       return { ...current, bundle: { digest, size, head, seenAt, ...own, at: store.bucket.now() } }
     })
@@ -116,7 +116,7 @@ export class SharedBundles {
     const isLate = isRecorded && (await store.blobs.secure(digest, { source: created })) === 'uploaded'
     // The record may have been purged during a late upload.
     if (!isLate) unneeded.delete(after?.bundle?.digest ?? '')
-    await this.#removal.delete(unneeded)
+    await this.#remover.delete(unneeded)
     return isRecorded
   }
 
@@ -143,7 +143,7 @@ export class SharedBundles {
   }
 }
 
-function contentsOf(commits: ReadonlyMap<string, string>, { releases }: SharedRepository): Contents {
+function summarizeRefs(commits: ReadonlyMap<string, string>, { releases }: SharedRepository): Contents {
   const matching = Object.entries(releases).filter(([tag, commit]) => commits.get(`refs/tags/${tag}`) === commit)
   return { refs: sha256(Buffer.from(JSON.stringify([...commits]))), releases: matching.length }
 }

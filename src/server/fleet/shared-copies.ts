@@ -12,14 +12,17 @@ import type { BucketCleanup } from './bucket-cleanup.ts'
 import type { FleetParts, SharedKinds } from './fleet-parts.ts'
 import { blobsIn } from './record-summary.ts'
 
-const Forgotten = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
+const ForgottenRecordSchema = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
 
 export interface SharedCopiesParts extends Pick<FleetParts, 'store'> {
   readonly kinds: SharedKinds
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
 }
 
-/** Everything that the fleet's cache in the bucket has of a version, in any spelling, pinned or not. Methods throw MirrorError `BUCKET_*`. */
+/**
+ * Finds and removes all cached copies of a version in the bucket, in any spelling, pinned or not. Methods throw
+ * MirrorError `BUCKET_*`.
+ */
 export class SharedCopies {
   readonly #parts: SharedCopiesParts
 
@@ -27,12 +30,12 @@ export class SharedCopies {
     this.#parts = parts
   }
 
-  /** The digests of its archives. */
+  /** The digests of the version's archives. */
   async findDigests(item: ItemVersion): Promise<Sha256[]> {
     return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => assertSha256(digest)))
   }
 
-  /** Purges it as `purge --forget` does, which replicas of every version follow. Running fetches start over. */
+  /** Purges the version like `purge --forget`, which older replicas understand too. Running fetches start over. */
   async forget(item: ItemVersion): Promise<void> {
     const { store, kinds } = this.#parts
     await store.changes.announcing(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>
@@ -40,7 +43,7 @@ export class SharedCopies {
     )
   }
 
-  /** Forgets it in every spelling, and deletes the archives. */
+  /** Forgets the version in every spelling, and deletes its archives. */
   async remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal> {
     const { store, cleanup } = this.#parts
     const stored = new Set<string>()
@@ -71,7 +74,7 @@ export class SharedCopies {
       const address = key.slice(1, -1).join('/')
       if (key.at(-1) !== item.version || address.toLowerCase() !== wanted) continue
       const state = await store.records.inspect(key)
-      if (state === undefined || Forgotten.safeParse(state.content).success) continue
+      if (state === undefined || ForgottenRecordSchema.safeParse(state.content).success) continue
       const summary = kind.summarize(state.content, { key, writtenAt: state.generation })
       found.push({ address, digests: summary === undefined ? [] : blobsIn(summary) })
     }

@@ -5,7 +5,10 @@ import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
 
-/** When any replica first saw each version, so that a waiting time neither starts again nor is skipped at a new replica. */
+/**
+ * Records when any replica first saw each version, so that a new replica neither restarts nor skips the wait for
+ * `minimumAge`.
+ */
 export class SharedHistory implements FleetHistory {
   readonly #parts: FleetParts
   readonly #recent = new LRUCache<string, true>({ max: 1_000 })
@@ -25,11 +28,12 @@ export class SharedHistory implements FleetHistory {
   ): Promise<History> {
     const { store, sources, freshForMs } = this.#parts
     const { records, waits, timing } = store
-    // Clients wait for the read alone. If another replica writes first, the dates differ by that moment until the next exchange.
+    // Clients wait only for the read. If another replica writes first, the dates differ slightly until the next
+    // exchange.
     const update = (): Promise<History> => {
       const read = Promise.withResolvers<History>()
       const join = (shared: History = { format: 1, published: {} }): History | undefined => {
-        const joined = change(joinHistories(shared, own))
+        const joined = change(mergeHistories(shared, own))
         read.resolve(joined)
         return isDeepStrictEqual(joined, shared) ? undefined : joined
       }
@@ -49,8 +53,8 @@ export class SharedHistory implements FleetHistory {
   }
 }
 
-/** The earliest sighting counts. But 0 only says that a version was in someone's first list, so any real date beats it. */
-function joinHistories(shared: History, own: History): History {
+/** The earliest date wins. But 0 only means that a version was in a replica's first list, so any real date beats it. */
+function mergeHistories(shared: History, own: History): History {
   const published = { ...own.published, ...shared.published }
   if (shared.appeared === undefined && own.appeared === undefined) return { ...shared, published }
   const appeared = { ...shared.appeared }

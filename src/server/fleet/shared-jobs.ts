@@ -17,19 +17,20 @@ const CANCEL_MS = 20_000
 /** How long a replica that stops tries to hand its jobs over. */
 const RELEASE_MS = 5_000
 const TOPIC = 'job'
-/** A listing may lack the newest jobs, so one is not enough after a job was announced. */
+/** A listing may lack the newest jobs, so one listing is not enough after a job was announced. */
 const LISTINGS_PER_HINT = 2
 
 /**
- * The jobs of a fleet, with the methods of `Jobs`; they throw MirrorError `BUCKET_*` too. A job runs at one replica, any replica
- * responds for it, and another one continues it when its owner stops or falls silent.
+ * Runs the jobs of a fleet, with the same methods as the local job runner. They also throw MirrorError `BUCKET_*`. A
+ * job runs at one replica, but any replica can report on it. Another replica continues the job when its owner stops or
+ * becomes unresponsive.
  */
 export class SharedJobs {
   readonly #store: SharedStore
   readonly #log: Log
   readonly #local: Jobs
-  readonly #directory: JobDirectory
-  /** Of the jobs that are queued or running here. */
+  readonly #reader: JobDirectory
+  /** The journals of the jobs that are queued or running here. */
   readonly #journals = new Map<string, SharedJournal>()
   readonly #closing = new AbortController()
   #listingsDue = 0
@@ -38,10 +39,10 @@ export class SharedJobs {
   constructor(store: SharedStore, parts: Omit<JobsParts, 'store' | 'now'>) {
     this.#store = store
     this.#log = parts.log
-    this.#directory = new JobDirectory(store, this.#closing.signal)
+    this.#reader = new JobDirectory(store, this.#closing.signal)
     const journals: JobsParts['store'] = {
       journal: async (name) => this.#journalOf(jobIdOf(name)),
-      // The directory lists and prunes for the whole fleet.
+      // `FleetJobReader` lists and prunes jobs for the whole fleet.
       journals: async () => [],
       deleteJournal: async () => undefined,
     }
@@ -77,21 +78,21 @@ export class SharedJobs {
 
   async list(page: { readonly after?: string; readonly limit: number }): Promise<JobPage<Job>> {
     return pageOfJobs(
-      (await this.#directory.list()).map(({ job }) => this.#findOwn(job.id) ?? job),
+      (await this.#reader.list()).map(({ job }) => this.#findOwn(job.id) ?? job),
       page,
     )
   }
 
   async get(id: string): Promise<Job> {
-    return this.#findOwn(id) ?? (await this.#directory.get(id)).job
+    return this.#findOwn(id) ?? (await this.#reader.get(id)).job
   }
 
   async items(id: string, query: JobItemQuery): Promise<JobPage<JobItem>> {
-    return this.#findOwn(id) ? await this.#local.items(id, query) : (await this.#directory.items(id)).page(query)
+    return this.#findOwn(id) ? await this.#local.items(id, query) : (await this.#reader.items(id)).page(query)
   }
 
   async itemsOf(id: string): Promise<JobItem[]> {
-    return [...(await this.#directory.items(id)).all()]
+    return [...(await this.#reader.items(id)).all()]
   }
 
   async *events(id: string, leaving: AbortSignal): AsyncIterable<JobEvent> {
@@ -101,13 +102,13 @@ export class SharedJobs {
       for await (const event of this.#local.events(id, signal)) if (journal.state !== 'lost') yield event
       if (journal.state !== 'lost') return
     }
-    yield* this.#directory.events(id, signal)
+    yield* this.#reader.events(id, signal)
   }
 
   /** If the owner does not react in time, the job is returned as it is. Its next owner cancels it. */
   async cancel(id: string): Promise<Job> {
     if (this.#findOwn(id)) return await this.#local.cancel(id)
-    let { job } = await this.#directory.get(id)
+    let { job } = await this.#reader.get(id)
     await this.#store.records.update(['jobs', id], SharedJob, (shared) =>
       shared === undefined || isFinal(shared.job.state) ? undefined : { ...shared, isCancelled: true },
     )
@@ -126,11 +127,11 @@ export class SharedJobs {
   async #watch(): Promise<void> {
     const isDue = this.#listingsDue > 0 || performance.now() - this.#listedAt > this.#store.scanEveryMs
     if (this.#closing.signal.aborted || !isDue) return
-    const listed = await this.#directory.list()
+    const listed = await this.#reader.list()
     this.#listedAt = performance.now()
     this.#listingsDue = Math.max(this.#listingsDue - 1, listed.some(({ job }) => !isFinal(job.state)) ? 1 : 0)
     for (const each of listed.toReversed()) if (this.#isAbandoned(each)) await this.#takeOver(each)
-    await this.#directory.prune(listed)
+    await this.#reader.prune(listed)
   }
 
   #findOwn(id: string): Job | undefined {
@@ -170,10 +171,10 @@ export class SharedJobs {
       current?.owner === previous && !isFinal(current.job.state) ? { ...current, owner } : undefined,
     )
     if (shared?.owner !== owner) return
-    const inPieces = (await readPieces(this.#store, id, shared.pieces).catch(skipInvalid)) ?? []
-    const journal = this.#createJournal(id, owner, { ...shared, inPieces })
+    const inChunks = (await readPieces(this.#store, id, shared.pieces).catch(skipInvalid)) ?? []
+    const journal = this.#createJournal(id, owner, { ...shared, inChunks })
     const stored = await readJob(journal).catch(() => undefined)
-    const end = findEnd(shared, stored)
+    const end = findFinalState(shared, stored)
     if (end === undefined) {
       this.#log.info({ job: id }, 'took over a job')
       this.#journals.set(id, journal)
@@ -184,8 +185,8 @@ export class SharedJobs {
   }
 }
 
-/** How a job ends that was taken over; undefined if it can continue. */
-function findEnd(
+/** The final state of a job that was taken over, or undefined if the job can continue. */
+function findFinalState(
   { job, isCancelled }: SharedJob,
   stored: StoredJob | undefined,
 ): Pick<Job, 'state' | 'reason'> | undefined {

@@ -6,13 +6,13 @@ import { JobRecord } from '../operations/jobs/job-journal.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { Journal } from '../store/journal.ts'
 
-/** Entries of more than this many characters move from the record of the job into a piece. */
+/** When the recent entries exceed this many characters, they move from the job's record into a chunk. */
 const MAX_RECENT_LENGTH = 16_000
-const MAX_PIECE_ENTRIES = 5_000
+const MAX_CHUNK_ENTRIES = 5_000
 
-/** A job in the bucket, at `jobs/ID`. Its journal is the pieces below `journals/ID`, then the recent entries. */
+/** A job in the bucket, at `jobs/ID`. Its journal is the chunks (`pieces`) below `journals/ID`, then `recent`. */
 export const SharedJob = z.object({
-  /** Identifies one run at one replica. Null if any replica may take the job at once. */
+  /** Identifies one run at one replica. Null if any replica may take over the job immediately. */
   owner: z.string().nullable(),
   job: JobRecord,
   /** Any replica may set it. The owner then cancels the job. */
@@ -22,10 +22,13 @@ export const SharedJob = z.object({
 })
 export type SharedJob = z.infer<typeof SharedJob>
 
-/** The entries of some pieces of a journal. Items in a piece that is gone run again. @throws MirrorError `BUCKET_*` */
-export async function readPieces({ records }: SharedStore, id: string, pieces: readonly string[]): Promise<unknown[]> {
+/**
+ * Reads the entries in a journal's chunks. Items in a missing chunk run again.
+ * @throws MirrorError `BUCKET_*`
+ */
+export async function readPieces({ records }: SharedStore, id: string, chunks: readonly string[]): Promise<unknown[]> {
   const entries: unknown[][] = []
-  for (const piece of pieces) entries.push((await records.read(['journals', id, piece], z.array(z.unknown()))) ?? [])
+  for (const chunk of chunks) entries.push((await records.read(['journals', id, chunk], z.array(z.unknown()))) ?? [])
   return entries.flat()
 }
 
@@ -35,30 +38,31 @@ export interface SharedJournalParts {
   readonly owner: string
   /** The job as it is now; undefined before it is queued. */
   readonly describe: () => Job | undefined
-  /** After that, a write no longer waits for a bucket that is down. */
+  /** Once it fires, writes no longer wait for a bucket that is down. */
   readonly closing: AbortSignal
 }
 
 /**
- * The journal of a job that runs at this replica. Every write is conditional on still being the owner, so a replica that was
- * paused cannot write over its successor. After one failed write all later ones fail, and the job is left to be taken over.
+ * The journal of a job that runs at this replica. Every write requires that this replica is still the owner, so a
+ * paused replica cannot overwrite its successor. After a failed write, all later writes fail, and another replica can
+ * take over the job.
  */
 export class SharedJournal implements Journal {
-  /** Someone asked another replica to cancel the job, as of the last write. */
+  /** True if another replica had received a request to cancel the job, as of the last write. */
   isCancelled = false
   /** `ended`: the final state is in the bucket. `lost`: a write has failed. */
   state: 'open' | 'ended' | 'lost' = 'open'
   readonly #parts: SharedJournalParts
-  #content: { entries: unknown[]; pieces: string[]; entriesInPieces: number }
+  #content: { entries: unknown[]; pieces: string[]; entriesInChunks: number }
   #writing: Promise<void> = Promise.resolve()
   #next: Promise<void> | undefined
   #isReleased = false
 
   /** `earlier` is what previous owners wrote. */
-  constructor(parts: SharedJournalParts, earlier?: Pick<SharedJob, 'pieces' | 'recent'> & { inPieces: unknown[] }) {
-    const { pieces = [], recent = [], inPieces = [] } = earlier ?? {}
+  constructor(parts: SharedJournalParts, earlier?: Pick<SharedJob, 'pieces' | 'recent'> & { inChunks: unknown[] }) {
+    const { pieces = [], recent = [], inChunks = [] } = earlier ?? {}
     this.#parts = parts
-    this.#content = { entries: [...inPieces, ...recent], pieces, entriesInPieces: inPieces.length }
+    this.#content = { entries: [...inChunks, ...recent], pieces, entriesInChunks: inChunks.length }
   }
 
   append(entry: unknown): Promise<void> {
@@ -71,11 +75,11 @@ export class SharedJournal implements Journal {
   }
 
   replace(entries: Iterable<unknown>): Promise<void> {
-    this.#content = { entries: [...entries], pieces: [], entriesInPieces: 0 }
+    this.#content = { entries: [...entries], pieces: [], entriesInChunks: 0 }
     return this.flush()
   }
 
-  /** Writes the job as it is, which also shows that its owner is alive. Calls during a write share the next one. */
+  /** Writes the job's current state, which also serves as a heartbeat. Calls during a write share the next write. */
   flush(): Promise<void> {
     this.#next ??= this.#writing.then(async () => {
       const { store, closing } = this.#parts
@@ -91,7 +95,7 @@ export class SharedJournal implements Journal {
     return this.#next
   }
 
-  /** Lets another replica continue the job at once. */
+  /** Lets another replica continue the job immediately. */
   release(): Promise<void> {
     this.#isReleased = true
     return this.flush()
@@ -104,18 +108,18 @@ export class SharedJournal implements Journal {
     const content = this.#content
     const { entries, pieces } = content
     if (entries.length === 0 || this.state === 'ended') return
-    while (JSON.stringify(entries.slice(content.entriesInPieces)).length > MAX_RECENT_LENGTH) {
-      const [name, piece] = [
+    while (JSON.stringify(entries.slice(content.entriesInChunks)).length > MAX_RECENT_LENGTH) {
+      const [name, chunk] = [
         randomUUID(),
-        entries.slice(content.entriesInPieces, content.entriesInPieces + MAX_PIECE_ENTRIES),
+        entries.slice(content.entriesInChunks, content.entriesInChunks + MAX_CHUNK_ENTRIES),
       ]
-      await store.records.add(['journals', id, name], piece)
+      await store.records.add(['journals', id, name], chunk)
       pieces.push(name)
-      content.entriesInPieces += piece.length
+      content.entriesInChunks += chunk.length
     }
     const { job: first } = z.object({ job: JobRecord }).parse(entries[0])
     const job = isFinal(first.state) ? first : (describe() ?? first)
-    const own = { owner: this.#isReleased ? null : owner, job, pieces, recent: entries.slice(content.entriesInPieces) }
+    const own = { owner: this.#isReleased ? null : owner, job, pieces, recent: entries.slice(content.entriesInChunks) }
     const change = (current: SharedJob | undefined): SharedJob => {
       if (current !== undefined && current.owner !== owner) throw takenOver(id)
       this.isCancelled = current?.isCancelled ?? false

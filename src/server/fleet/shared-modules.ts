@@ -34,27 +34,27 @@ export class SharedModules implements FleetModules {
     const { store, shutdown } = this.#parts
     const signal = AbortSignal.any([shutdown, abandoned])
     const read = () => this.#sync.read(id)
-    const take = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
+    const pullIfShared = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
       if (!shared) return undefined
       onLocated?.(shared.state.subfolder)
       return await store.waits.patiently(() => this.#sync.pull(id), signal)
     }
     this.#compared.set(formatModuleName(id), true)
-    const looked = await store.waits.briefly(read)
-    const taken = await take(looked?.value?.record)
-    if (taken !== undefined) return taken
+    const bucketRead = await store.waits.briefly(read)
+    const pulled = await pullIfShared(bucketRead?.value?.record)
+    if (pulled !== undefined) return pulled
     try {
       // Before the lease: while a replica waits for another one, it can already give its clients a location.
       const fetchFiles = await locate()
-      if (looked === undefined) onDelayed?.()
-      // Not awaited here, so that `catch` handles only the failure to locate it.
+      if (bucketRead === undefined) onDelayed?.()
+      // Not awaited here, so that `catch` handles only a failure to locate the module.
       return this.#fetchOnce(id, fetchFiles, { signal, requestedAt })
     } catch (error) {
-      if (looked !== undefined) throw error
+      if (bucketRead !== undefined) throw error
       const shared = await store.waits.within(LAST_CHANCE_MS, read).catch((failure: unknown) => {
         throw chooseFailure(error, failure)
       })
-      return (await take(shared?.record)) ?? Promise.reject(error)
+      return (await pullIfShared(shared?.record)) ?? Promise.reject(error)
     }
   }
 
@@ -92,16 +92,16 @@ export class SharedModules implements FleetModules {
     { signal, requestedAt }: Pick<OriginFetch, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
     const { bucket, waits, leases } = this.#parts.store
-    let taken: ModuleRecord | undefined
+    let pulled: ModuleRecord | undefined
     const isDone = async (): Promise<boolean> => {
-      taken = await this.#sync.pull(id)
-      return taken !== undefined
+      pulled = await this.#sync.pull(id)
+      return pulled !== undefined
     }
     using _lease = await waits.patiently(
       () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
       signal,
     )
-    if (taken !== undefined) return taken
+    if (pulled !== undefined) return pulled
     const { record, purgedAt } = (await waits.patiently(() => this.#sync.read(id))) ?? {}
     assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
     return await fetchFiles(record ?? undefined)

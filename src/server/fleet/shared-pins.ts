@@ -7,10 +7,13 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */
-const SharedSet = PinnedSet.nullable()
+const SharedSetSchema = PinnedSet.nullable()
 type SharedChange = (shared: PinnedSet | null | undefined) => typeof shared
 
-/** The sets of pins of all replicas. They are written to the bucket first. Every method throws MirrorError `BUCKET_*`, `STORAGE_*`. */
+/**
+ * The pin sets of all replicas. Changes are written to the bucket first. Every method throws MirrorError `BUCKET_*` and
+ * `STORAGE_*`.
+ */
 export class SharedPins implements ChangeFollower {
   readonly #store: SharedStore
   readonly #sets: PinnedSets
@@ -24,7 +27,7 @@ export class SharedPins implements ChangeFollower {
     store.changes.follow('pins', this)
   }
 
-  /** As `PinnedSets.put`. */
+  /** Creates or changes a set at all replicas. */
   async put(name: string, change: PinChange): Promise<PinnedSet> {
     const now = this.#store.bucket.now()
     let set = createPinnedSet(name, change(this.#sets.get(name)), now)
@@ -35,7 +38,7 @@ export class SharedPins implements ChangeFollower {
     return set
   }
 
-  /** As `PinnedSets.delete`. */
+  /** Deletes a set at all replicas. Returns false if it does not exist. */
   async delete(name: string): Promise<boolean> {
     await this.changed(name).catch(skipInvalid)
     if (this.#sets.get(name) === undefined) return false
@@ -43,7 +46,7 @@ export class SharedPins implements ChangeFollower {
     return true
   }
 
-  /** Takes the latest changes if the bucket responds soon, so that operators see at any replica what they just did at another. */
+  /** Applies the latest changes if the bucket responds quickly, so that operators see their changes at any replica. */
   async catchUp(): Promise<void> {
     await this.#store.waits.briefly(() => this.#store.changes.poll())
   }
@@ -68,7 +71,7 @@ export class SharedPins implements ChangeFollower {
     this.#etags = etags
   }
 
-  /** Reads every set, before something is removed. An invalid one is an error, because it may protect anything. */
+  /** Reads every set, before a removal. An invalid set is an error, because it could protect any item. */
   async readAll(): Promise<void> {
     for (const name of (await this.#list()).keys()) await this.changed(name)
   }
@@ -89,7 +92,7 @@ export class SharedPins implements ChangeFollower {
 
   #update(name: string, change: SharedChange, options: { repair: boolean }): Promise<void> {
     return this.#serial.run(name, async () => {
-      const set = await this.#store.records.update(['pins', name], SharedSet, change, options)
+      const set = await this.#store.records.update(['pins', name], SharedSetSchema, change, options)
       if (set === null) await this.#sets.delete(name)
       else if (set !== undefined && !isDeepStrictEqual(set, this.#sets.get(name))) await this.#sets.save(set)
     })

@@ -23,14 +23,17 @@ export class SharedPurge {
     this.#local = local
   }
 
-  /** As `Purge.purge`. @throws MirrorError `BUCKET_*` too */
+  /** @throws MirrorError `BUCKET_*`, and the errors of the local purge */
   async purge(scope: ItemScope, options: { forget: boolean }): Promise<PurgeResult> {
     const sizes = new Map<string, number>()
     const result = await this.#purgeRecords(scope, options, sizes)
     return { ...result, bytes: result.bytes + (await this.#deleteBlobs(sizes)) }
   }
 
-  /** Runs many purges, and deletes their blobs together, because that lists the whole bucket. Their `bytes` omit the bucket. */
+  /**
+   * Runs many purges and deletes their blobs together, because deleting lists the whole bucket. The `bytes` in their
+   * results omit the bucket.
+   */
   async inBatch(work: (purge: (scope: ItemScope) => Promise<PurgeResult>) => Promise<void>): Promise<void> {
     const sizes = new Map<string, number>()
     try {
@@ -48,7 +51,7 @@ export class SharedPurge {
   ): Promise<PurgeResult> {
     const { store, pins, kinds } = this.#parts
     const { platform } = scope
-    // `Purge` explains why this cannot be done.
+    // The local purge rejects this combination, with an explanation.
     if (forget && platform !== undefined) return await this.#local.purge(scope, { forget })
     // Another replica may just have pinned something.
     await store.changes.poll()

@@ -33,7 +33,7 @@ export class SharedRefresh implements ChangeFollower {
     parts.store.changes.follow('list', this)
   }
 
-  /** As `Refresh.refresh`. @throws MirrorError `BUCKET_*` too */
+  /** @throws MirrorError `BUCKET_*`, and the errors of the local refresh */
   async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
     const { store, sources, kinds, cleanup, defaultHost } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
@@ -41,7 +41,7 @@ export class SharedRefresh implements ChangeFollower {
     const refreshVersion = async (version: Version): Promise<RefreshResult> => {
       const shared = forAddress(kinds, item)
       if (!accept) await shared.pull(version)
-      const findBlobs = async () => (accept ? await this.#blobsOf(item.kind, [...shared.key, version]) : [])
+      const findBlobs = async () => (accept ? await this.#readReferencedBlobs(item.kind, [...shared.key, version]) : [])
       const replaced = new Set(await findBlobs())
       const names = [`${formatItemAddress(item)} ${version}`]
       const result = await store.changes.announcing(kinds[item.kind].topic, names, async () => {
@@ -69,7 +69,7 @@ export class SharedRefresh implements ChangeFollower {
   /** Lists expire by themselves. */
   async changedAll(): Promise<void> {}
 
-  async #blobsOf(kind: ItemKind, key: RecordKey): Promise<string[]> {
+  async #readReferencedBlobs(kind: ItemKind, key: RecordKey): Promise<string[]> {
     const state = await this.#parts.store.records.inspect(key)
     const summary = state && this.#parts.kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
     return summary === undefined ? [] : blobsIn(summary)

@@ -12,7 +12,7 @@ import { PurgedAt } from './purged-at.ts'
 
 /** A frozen release in the bucket. It only grows, unless an operator replaces it. */
 export const SharedRelease = z.object({
-  /** Null after an operator had the version forgotten. */
+  /** Null once an operator has made the fleet forget the version. */
   release: Release.nullable(),
   /** SHA256SUMS, signatures and keys in base64, by digest. */
   evidence: z.record(z.string(), z.string()),
@@ -22,27 +22,27 @@ export const SharedRelease = z.object({
     z.object({
       state: z.enum(['fetched', 'stored', 'purged']),
       size: z.number(),
-      /** Milliseconds since 1970. Replicas of the first release with fleets neither write nor keep it. */
+      /** Milliseconds since 1970. The first Terramirror release with fleets neither writes nor keeps it. */
       storedAt: z.number().optional(),
     }),
   ),
-  /** True once an operator has decided about this version: replicas then give up other copies of it. */
+  /** True once an operator has replaced or forgotten this version. Replicas then discard other copies of it. */
   overrules: z.boolean(),
-  /** While `release` is null, replicas give up pinned copies too. Older replicas ignore it. */
+  /** While `release` is null, replicas discard pinned copies too. Older replicas ignore it. */
   overrulesPins: z.boolean().optional(),
   purgedAt: PurgedAt,
 })
 export type SharedRelease = z.infer<typeof SharedRelease>
 
-/** The record of a version that an operator had forgotten. */
+/** The record of a version that an operator made the fleet forget. */
 export const FORGOTTEN_RELEASE: SharedRelease = { release: null, evidence: {}, archives: {}, overrules: true }
 
-/** Where the releases of a provider are in the bucket. */
+/** The key prefix of a provider's releases in the bucket. */
 export function releasesKey({ hostname, namespace, type }: ProviderAddress): RecordKey {
   return ['releases', hostname, namespace, type]
 }
 
-/** Where one release is in the bucket. */
+/** The key of a release in the bucket. */
 export function sharedReleaseKey({ address, version }: ReleaseId): RecordKey {
   return [...releasesKey(address), version]
 }
@@ -57,7 +57,7 @@ export function isPurged(shared: SharedRelease | undefined, { platform }: Packag
   return shared?.release === null || shared?.archives[formatPlatform(platform)]?.state === 'purged'
 }
 
-/** A file for which this replica knows another digest than the fleet. */
+/** Finds a file whose digest at this replica differs from the fleet's. */
 export function findConflict(cached: CachedVersion, { release }: SharedRelease): ChangedFile | undefined {
   const files = new Map(release?.files.map(({ filename, digest }) => [filename, digest]))
   const packages = [...Object.entries(cached.release?.platforms ?? {}), ...cached.archives]
@@ -75,7 +75,10 @@ export function findConflict(cached: CachedVersion, { release }: SharedRelease):
   ].find(({ held, offered }) => offered !== undefined && offered !== held)
 }
 
-/** True if an operator replaced or removed what this replica has frozen. Each generation has a `firstSeenAt` of its own. */
+/**
+ * True if an operator replaced or removed the release that this replica has frozen. Each generation has its own
+ * `firstSeenAt`.
+ */
 export function isOverruled(cached: CachedVersion, shared: SharedRelease): boolean {
   if (cached.frozen === undefined || !shared.overrules) return false
   return (
@@ -85,28 +88,28 @@ export function isOverruled(cached: CachedVersion, shared: SharedRelease): boole
   )
 }
 
-/** The record in the bucket with what this replica (`own`) adds to it; undefined if that is nothing. They must not conflict. */
+/** Merges this replica's record (`own`) into the bucket's. Undefined if that adds nothing. They must not conflict. */
 export function growShared(shared: SharedRelease, own: SharedRelease): SharedRelease | undefined {
-  const release = shared.release && own.release ? joinReleases(shared.release, own.release) : own.release
-  const named: ReadonlySet<string> = release === null ? new Set() : evidenceOf(release)
-  const evidence = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) => named.has(digest))
-  const grown = {
+  const release = shared.release && own.release ? mergeReleases(shared.release, own.release) : own.release
+  const referenced: ReadonlySet<string> = release === null ? new Set() : evidenceOf(release)
+  const evidence = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) => referenced.has(digest))
+  const merged = {
     ...shared,
     release,
     evidence: Object.fromEntries(evidence),
     archives: { ...own.archives, ...shared.archives },
   }
-  return isDeepStrictEqual(grown, shared) ? undefined : grown
+  return isDeepStrictEqual(merged, shared) ? undefined : merged
 }
 
-/** What this replica records for the fleet's release; undefined if its own frozen copy contradicts it and stays. */
+/** Decides how this replica records the fleet's release. Undefined if it keeps a conflicting frozen copy. */
 export function planAdoption(cached: CachedVersion, shared: SharedRelease): Adoption | undefined {
   if (shared.release === null) return undefined
   const overruled = isOverruled(cached, shared)
   const replaces = overruled || findConflict(cached, shared) !== undefined
   if (replaces && !overruled && cached.frozen !== undefined) return undefined
   const content =
-    replaces || cached.release === undefined ? shared.release : joinReleases(cached.release, shared.release)
+    replaces || cached.release === undefined ? shared.release : mergeReleases(cached.release, shared.release)
   const generation = replaces ? lastGeneration(cached) + 1 : Math.max(1, lastGeneration(cached))
   const release = { ...content, generation, firstSeenAt: shared.release.firstSeenAt }
   const evidence = [...evidenceOf(release)].flatMap((digest) => {
@@ -116,11 +119,14 @@ export function planAdoption(cached: CachedVersion, shared: SharedRelease): Adop
   return { release, evidence: new Map(evidence), replaces }
 }
 
-/** `base` with what only `other` has. The checksum files of both stay known, because clients may have a document of either. */
-function joinReleases(base: Release, other: Release): Release {
+/**
+ * Adds to `base` what only `other` has. The checksum files of both stay known, because clients may have metadata from
+ * either.
+ */
+function mergeReleases(base: Release, other: Release): Release {
   const platforms = { ...base.platforms }
   for (const [name, published] of Object.entries(other.platforms)) {
-    if (strengthOf(published) > strengthOf(platforms[name])) platforms[name] = published
+    if (authenticationStrength(published) > authenticationStrength(platforms[name])) platforms[name] = published
   }
   const files = new Map([...base.files, ...other.files].map((file) => [file.filename, file]))
   const joined = { ...base, platforms, files: [...files.values()], complete: base.complete || other.complete }
@@ -130,7 +136,7 @@ function joinReleases(base: Release, other: Release): Release {
   return outdatedChecksums.length === 0 ? joined : { ...joined, outdatedChecksums }
 }
 
-function strengthOf(published: ReleasePackage | undefined): number {
+function authenticationStrength(published: ReleasePackage | undefined): number {
   const rules = ['stated-checksum', 'unsigned-checksums', 'signed-checksums']
   return rules.indexOf(published?.authentication.rule ?? '') - (published?.derived ? 0.5 : 0)
 }

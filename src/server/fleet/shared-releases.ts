@@ -8,13 +8,16 @@ import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
 
-/** Decides when a document needs the bucket, and how long it waits for it. A frozen release needs it only if sealed. */
+/**
+ * Decides when a metadata request needs the bucket, and how long it waits. A frozen release needs the bucket only if
+ * its origin is sealed.
+ */
 export class SharedReleases implements FleetReleases {
   readonly #parts: ReleaseSyncParts
   readonly #sync: ReleaseSync
   readonly #pulls = new SingleFlight<boolean>()
   readonly #recent: LRUCache<string, true>
-  readonly #doubted = new LRUCache<string, true>({ max: 1_000 })
+  readonly #invalidated = new LRUCache<string, true>({ max: 1_000 })
   /** Releases whose last read failed. */
   readonly #unread = new LRUCache<string, true>({ max: 5_000 })
   /** How many exchanges run or wait, by release. */
@@ -31,13 +34,13 @@ export class SharedReleases implements FleetReleases {
     const name = formatReleaseName(id)
     const { release, frozen } = await cachedProviders.find(id)
     const isFrozen = release !== undefined && frozen !== undefined
-    const isDoubted = this.#doubted.delete(name)
-    // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has named.
-    const needsBucket = isDoubted || sources.isSealed(id.address.hostname)
+    const isInvalidated = this.#invalidated.delete(name)
+    // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has referenced.
+    const needsBucket = isInvalidated || sources.isSealed(id.address.hostname)
     if (isFrozen && release.complete && !needsBucket) return await lookUp()
     const until = performance.now() + store.timing.syncEvery
-    const isRecent = release !== undefined && !isDoubted && this.#recent.has(name)
-    const wasRead = isRecent || (await this.#pullBriefly(id, { isFrozen }))
+    const isRecent = release !== undefined && !isInvalidated && this.#recent.has(name)
+    const wasRead = isRecent || (await this.#tryPull(id, { isFrozen }))
     let first: CacheResult<T>
     try {
       first = await lookUp()
@@ -51,7 +54,7 @@ export class SharedReleases implements FleetReleases {
       return currentUntil(until, await lookUp())
     }
     if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
-    // Also, the origin may have other bytes by now than the fleet serves.
+    // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.waits
       .firmly(() => this.#pull(id), call.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
@@ -61,7 +64,7 @@ export class SharedReleases implements FleetReleases {
   }
 
   doubt(id: ReleaseId): true {
-    this.#doubted.set(formatReleaseName(id), true)
+    this.#invalidated.set(formatReleaseName(id), true)
     return true
   }
 
@@ -74,7 +77,7 @@ export class SharedReleases implements FleetReleases {
   }
 
   /** False if the bucket was not read. */
-  async #pullBriefly(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
+  async #tryPull(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
     const pulling = this.#parts.store.waits.briefly(() => this.#pull(id))
     return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
   }
@@ -87,7 +90,7 @@ export class SharedReleases implements FleetReleases {
     return isShared
   }
 
-  /** An exchange that still waits for its turn will see what is new, so two at a time are enough. */
+  /** A queued exchange will see all new changes, so one running and one queued exchange are enough. */
   async #exchange(id: ReleaseId): Promise<void> {
     const name = formatReleaseName(id)
     const count = (): number => this.#exchanges.get(name) ?? 0
@@ -99,7 +102,7 @@ export class SharedReleases implements FleetReleases {
   }
 }
 
-/** A full disk stops no document, and an invalid record only one that is not frozen here. */
+/** A full disk never fails a metadata request. An invalid record does, unless the release is frozen here. */
 function skipUnusable(error: unknown, { isFrozen }: { isFrozen: boolean }): undefined {
   if (!isMirrorError(error) || (error.is('BUCKET_RECORD_INVALID') && !isFrozen)) throw error
 }

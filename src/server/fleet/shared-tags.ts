@@ -12,15 +12,14 @@ import type { RecordStore } from '../store/record-store.ts'
 import type { ReleaseTags } from '../upstream/repository-copies.ts'
 
 /** Random ids of the last purge, and of the last one that also forgot the tags. */
-const Purges = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })
+const PurgeIdsSchema = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })
 /** Where a replica records the purges that it has carried out. */
-const PURGES = 'git-purges'
+const PURGES_DIRECTORY = 'git-purges'
 
-/** The topic of repositories in the change feed. */
 export const GIT_TOPIC = 'git'
 
-/** What the bucket says about a repository. */
-export const SharedRepository = Purges.extend({
+/** A git repository's record in the bucket. */
+export const SharedRepository = PurgeIdsSchema.extend({
   format: z.literal(1),
   releases: z.record(z.string(), z.string()),
   /** Tags whose commits an operator chose. Only these overrule what a replica has frozen. */
@@ -43,7 +42,7 @@ export const SharedRepository = Purges.extend({
 })
 export type SharedRepository = z.infer<typeof SharedRepository>
 
-/** A repository that the bucket does not know. */
+/** Stands in for a repository that has no record in the bucket. */
 export const UNKNOWN: SharedRepository = { format: 1, releases: {}, accepted: [] }
 
 export interface FleetSourceParts extends RepositorySourceParts {
@@ -56,7 +55,7 @@ export interface FleetSourceParts extends RepositorySourceParts {
 }
 
 /**
- * The frozen tags of a fleet: the first replica that has fetched the commit of a tag decides. Every method makes one try, and
+ * The frozen tags of a fleet. The first replica to fetch a tag decides its commit. Every method makes one attempt, and
  * throws MirrorError `BUCKET_*` or `STORAGE_*`.
  */
 export class SharedTags {
@@ -99,15 +98,18 @@ export class SharedTags {
     return (await this.#parts.store.records.update(recordKey(address), SharedRepository, change, options)) ?? UNKNOWN
   }
 
-  /** The tags that count at this replica. Its own win, so that deleting a record from the bucket changes nothing here. */
+  /**
+   * The effective tags at this replica. Local tags win unless an operator accepted a change, so deleting the bucket's
+   * record changes nothing here.
+   */
   async merge(address: RepositoryAddress, { releases, accepted }: SharedRepository): Promise<ReleaseTags> {
     const own = [...(await this.#parts.tags.read(address))].filter(([tag]) => !accepted.includes(tag))
     return new Map([...Object.entries(releases), ...own])
   }
 
   /**
-   * Carries out the last purge, unless this replica has done so. Returns the freed bytes, or `kept` if a pin has arrived
-   * too late for the replica that purged.
+   * Applies the last purge, unless this replica already has. Returns the freed bytes, or `kept` if the repository has a
+   * pin that reached the purging replica too late.
    */
   async applyPurge(
     address: RepositoryAddress,
@@ -115,8 +117,8 @@ export class SharedTags {
   ): Promise<number | 'kept'> {
     const { records, space, tags, pins } = this.#parts
     if (purged === undefined) return 0
-    const key = recordKey(address, PURGES)
-    const done = await readStoredRecord(this.#parts, key, Purges)
+    const key = recordKey(address, PURGES_DIRECTORY)
+    const done = await readStoredRecord(this.#parts, key, PurgeIdsSchema)
     if (done?.purged === purged) return 0
     const forgets = forgotten !== undefined && forgotten !== done?.forgotten
     // A bundle in the record was uploaded after the purge, so it is newer than this copy.
@@ -128,7 +130,10 @@ export class SharedTags {
   }
 }
 
-/** Orders all replicas to delete their copies. The caller deletes the `bundles`, which are digests. @throws MirrorError `BUCKET_*` */
+/**
+ * Makes all replicas delete their copies. Returns the digests of the `bundles`, which the caller deletes.
+ * @throws MirrorError `BUCKET_*`
+ */
 export async function purgeSharedRepository(
   { records, changes }: SharedStore,
   address: RepositoryAddress,

@@ -11,12 +11,12 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
-/** Null after an operator had the provider forgotten. */
-const SharedTrustRecord = TrustRecord.nullable()
+/** Null once an operator has made the fleet forget the provider. */
+const SharedTrustSchema = TrustRecord.nullable()
 
 /**
- * Which providers any replica has cached with a signature: no replica accepts an unsigned release of those. Every method throws
- * MirrorError `BUCKET_*` and `STORAGE_*`.
+ * Records which providers any replica has cached with a signature. No replica accepts an unsigned release of such a
+ * provider. Every method throws MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 export class SharedTrust implements ChangeFollower {
   readonly #store: SharedStore
@@ -28,25 +28,28 @@ export class SharedTrust implements ChangeFollower {
     store.changes.follow('trust', this)
   }
 
-  /** Takes the fleet's record, if this replica has none. */
+  /** Copies the fleet's record, if this replica has none. */
   async pull(address: ProviderAddress): Promise<void> {
     if ((await this.#cachedProviders.findTrust(address)) !== undefined) return
-    const shared = await this.#store.records.read(keyOf(address), SharedTrustRecord)
+    const shared = await this.#store.records.read(keyOf(address), SharedTrustSchema)
     if (shared) await this.#cachedProviders.saveTrust(address, shared)
   }
 
-  /** Call it before a release enters the bucket. This record can only make replicas stricter, so an invalid one is replaced. */
+  /**
+   * Call it before a release enters the bucket. A trust record can only make replicas stricter, so an invalid record is
+   * replaced.
+   */
   async push(address: ProviderAddress, release: Release): Promise<void> {
     if (isUnsigned(release)) return
     const own = await this.#cachedProviders.findTrust(address)
-    await this.#store.records.update(keyOf(address), SharedTrustRecord, (shared) => (shared ? undefined : own), {
+    await this.#store.records.update(keyOf(address), SharedTrustSchema, (shared) => (shared ? undefined : own), {
       repair: true,
     })
   }
 
   /** For a release that may have been accepted while the bucket was down. @throws MirrorError `SIGNATURE_REQUIRED` */
   async assertAcceptable(address: ProviderAddress, release: Release): Promise<void> {
-    if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustRecord))) return
+    if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustSchema))) return
     const reason = 'it is not signed, but a replica has cached a signed version of this provider'
     throw new MirrorError('SIGNATURE_REQUIRED', `${release.address} ${release.version}: ${reason}; rejected`, {
       reason,
@@ -57,14 +60,14 @@ export class SharedTrust implements ChangeFollower {
   async forget(address: ProviderAddress): Promise<boolean> {
     const { records, changes } = this.#store
     if ((await records.etag(keyOf(address))) === undefined) return false
-    const write = () => records.update(keyOf(address), SharedTrustRecord, () => null, { repair: true })
+    const write = () => records.update(keyOf(address), SharedTrustSchema, () => null, { repair: true })
     await changes.announcing('trust', [formatProviderAddress(address)], write)
     return true
   }
 
   async changed(name: string): Promise<void> {
     const address = parseProviderAddressText(name)
-    if ((await this.#store.records.read(keyOf(address), SharedTrustRecord)) === null)
+    if ((await this.#store.records.read(keyOf(address), SharedTrustSchema)) === null)
       await this.#cachedProviders.deleteTrust(address)
   }
 

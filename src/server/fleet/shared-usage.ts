@@ -15,7 +15,7 @@ const MAX_BATCH_IDS = 64
 const Shard = z.object({
   /** When the record was created. Nothing is known about earlier uses. */
   since: z.number(),
-  /** The latest batches that were added, so that a repeated write does not count one twice. */
+  /** The IDs of the latest batches, so that a retried write does not count a batch twice. */
   batches: z.array(z.string()),
   /** Name, time of the last use, hits. The most recently used item comes first. */
   uses: z.array(z.tuple([z.string(), z.number(), z.number()])),
@@ -28,7 +28,7 @@ export class SharedUsage {
   readonly #store: SharedStore
   readonly #local: Pick<Usage, 'of' | 'top'>
   readonly #serial = new SerialByKey()
-  /** These three are by shard. A batch is being written, or its write has failed. */
+  /** These three maps are keyed by shard. `#batches` has the batches whose write is running or has failed. */
   readonly #unsent = new Map<string, Uses>()
   readonly #batches = new Map<string, { id: string; uses: Uses }>()
   #loaded: Map<string, { etag?: string; since: number; uses: Uses }> | undefined
@@ -44,7 +44,10 @@ export class SharedUsage {
     })
   }
 
-  /** As of `load`, with this replica's newer uses. Never less than this replica's own count, which may be older than the records. */
+  /**
+   * The usage as of `load`, plus this replica's newer uses. Never less than this replica's own count, which may predate
+   * the records.
+   */
   of(name: string): Use {
     const shard = shardOf(name)
     const merged: Uses = new Map()
@@ -56,7 +59,7 @@ export class SharedUsage {
     return { lastUsedAt: shared?.lastUsedAt ?? own.lastUsedAt, hits: Math.max(shared?.hits ?? 0, own.hits) }
   }
 
-  /** From when on the uses of an item are known; undefined before `begin`. */
+  /** When usage tracking began for an item. Undefined before `startTracking`. */
   knownSince(name: string): number | undefined {
     return this.#loaded?.get(shardOf(name))?.since
   }
@@ -82,7 +85,10 @@ export class SharedUsage {
     await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
   }
 
-  /** Creates the records that do not exist yet, so that from now on no use means unused. @throws MirrorError `BUCKET_*` */
+  /**
+   * Creates the missing records. From then on, an item without recorded uses counts as unused.
+   * @throws MirrorError `BUCKET_*`
+   */
   async begin(): Promise<void> {
     for (let shard = 0; shard < SHARDS; shard++) {
       if (this.#loaded?.has(String(shard))) continue
@@ -98,7 +104,8 @@ export class SharedUsage {
     for (const shard of this.#loaded.keys()) if (!etags.has(shard)) this.#loaded.delete(shard)
     for (const [shard, etag] of etags) {
       if (this.#loaded?.get(shard)?.etag === etag) continue
-      const read = async () => this.#keep(shard, await records.read(['usage', shard], Shard).catch(skipInvalid), etag)
+      const read = async () =>
+        this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalid), etag)
       await this.#serial.run(shard, read)
     }
   }
@@ -119,7 +126,7 @@ export class SharedUsage {
     await this.#write(shard, batch)
   }
 
-  /** An invalid record starts again, which only delays the age limit. */
+  /** An invalid record is reset, which only delays eviction by age. */
   async #write(shard: string, batch: { id: string; uses: Uses } | undefined): Promise<void> {
     const { records, bucket } = this.#store
     const change = (current: Shard | undefined): Shard | undefined => {
@@ -134,11 +141,11 @@ export class SharedUsage {
         uses: rows.sort((a, b) => b[1] - a[1]).slice(0, MAX_USES),
       }
     }
-    this.#keep(shard, await records.update(['usage', shard], Shard, change, { repair: true }))
+    this.#cacheShard(shard, await records.update(['usage', shard], Shard, change, { repair: true }))
     if (batch !== undefined) this.#batches.delete(shard)
   }
 
-  #keep(shard: string, content: Shard | undefined, etag = ''): void {
+  #cacheShard(shard: string, content: Shard | undefined, etag = ''): void {
     if (content === undefined) this.#loaded?.delete(shard)
     else this.#loaded?.set(shard, { etag, since: content.since, uses: toMap(content) })
   }

@@ -12,7 +12,7 @@ import { type ListedRecord, skipInvalid } from '../store/bucket/signed-records.t
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
 
-const READS_AT_ONCE = 16
+const CONCURRENT_READS = 16
 
 /** Where the versions of a provider or module are in the bucket. */
 export interface VersionSource<Address, Entry> {
@@ -23,7 +23,7 @@ export interface VersionSource<Address, Entry> {
   describe(key: RecordKey): Promise<Entry | undefined>
 }
 
-/** The versions that any replica has cached, for lists. A name counts only after its record was verified. */
+/** Lists the versions that any replica has cached. A version counts only after its record was verified. */
 export class SharedVersions<Address extends { readonly hostname: string }, Entry>
   implements FleetVersions<Address, Entry>
 {
@@ -59,11 +59,11 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     const isOld = (): boolean => performance.now() - (this.#names.get(name)?.at ?? -Infinity) > this.freshForMs
     const update = async (): Promise<void> => {
       if (isOld()) await list()
-      await this.#describe(findOthers())
+      await this.#readEntries(findOthers())
     }
-    if (isOld() || findOthers().some((other) => !this.#entries.has(nameOf(other))))
+    if (isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other))))
       await waits.firmly(update, deadline.remainingMs()).catch(asBucketFailure)
-    return findOthers().flatMap((other) => this.#entries.get(nameOf(other))?.entry ?? [])
+    return findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? [])
   }
 
   async all(
@@ -75,7 +75,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     const recent = this.#lists.get(key.join('/'))
     if (recent !== undefined && performance.now() - recent.at < this.freshForMs) return { entries: recent.entries }
     const last = await this.#findLast(key)
-    // What a sealed replica has itself is an arbitrary part of the list, from which a client would choose a wrong version.
+    // A sealed replica's own cache is an arbitrary subset, from which a client would choose the wrong version.
     const isRequired = last === undefined && sources.isSealed(address.hostname)
     const [load, ms] = [() => this.#load(key), call.deadline.remainingMs()]
     try {
@@ -87,7 +87,10 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     }
   }
 
-  /** Makes sure that a sealed replica has a complete list for the next outage; with `renew`, a current one. @throws MirrorError `BUCKET_*` */
+  /**
+   * Makes sure that a sealed replica has a complete list for the next outage. `renew` reloads an existing list.
+   * @throws MirrorError `BUCKET_*`
+   */
   async remember(address: Address, { renew = false } = {}): Promise<void> {
     const key = this.#source.keyOf(address)
     if (this.#parts.sources.isSealed(address.hostname) && (renew || !(await this.#findLast(key))?.length))
@@ -97,16 +100,16 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
   /** The last complete listing, also from before a restart. */
   async #findLast(key: RecordKey): Promise<Entry[] | undefined> {
     const known = this.#lists.get(key.join('/'))?.entries
-    return known ?? this.#source.schema.array().safeParse(await this.#parts.metadata.get(savedName(key))).data
+    return known ?? this.#source.schema.array().safeParse(await this.#parts.metadata.get(metadataCacheKey(key))).data
   }
 
   #load(key: RecordKey): Promise<Entry[]> {
     const { metadata } = this.#parts
     return this.#loads.run(key.join('/'), async () => {
-      const entries = await this.#describe(await this.#list(key))
+      const entries = await this.#readEntries(await this.#list(key))
       const before = await this.#findLast(key)
       this.#lists.set(key.join('/'), { at: performance.now(), entries })
-      if (!isDeepStrictEqual(entries, before ?? [])) await metadata.set(savedName(key), entries)
+      if (!isDeepStrictEqual(entries, before ?? [])) await metadata.set(metadataCacheKey(key), entries)
       return entries
     }).done
   }
@@ -119,23 +122,23 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     return listed
   }
 
-  async #describe(records: readonly ListedRecord[]): Promise<Entry[]> {
+  async #readEntries(records: readonly ListedRecord[]): Promise<Entry[]> {
     const found = new Map<ListedRecord, Entry | undefined>()
-    await each(records, { atOnce: READS_AT_ONCE, signal: this.#parts.shutdown }, async (listed) => {
-      const known = this.#entries.get(nameOf(listed)) ?? {
+    await each(records, { atOnce: CONCURRENT_READS, signal: this.#parts.shutdown }, async (listed) => {
+      const known = this.#entries.get(entryCacheKey(listed)) ?? {
         entry: await this.#source.describe(listed.key).catch(skipInvalid),
       }
-      this.#entries.set(nameOf(listed), known)
+      this.#entries.set(entryCacheKey(listed), known)
       found.set(listed, known.entry)
     })
     return records.flatMap((listed) => found.get(listed) ?? [])
   }
 }
 
-function savedName(key: RecordKey): string {
+function metadataCacheKey(key: RecordKey): string {
   return `fleet-versions ${key.join('/')}`
 }
 
-function nameOf({ key, etag }: ListedRecord): string {
+function entryCacheKey({ key, etag }: ListedRecord): string {
   return `${key.join('/')} ${etag}`
 }

@@ -4,7 +4,10 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 
 const KEY = ['activity', 'wanted']
 
-/** The wanted list of all replicas, as one record in the bucket. An invalid record starts again. It throws MirrorError `BUCKET_*`. */
+/**
+ * The wanted list of all replicas, as one record in the bucket. An invalid record is reset. The store throws
+ * MirrorError `BUCKET_*`.
+ */
 export function shareWanted({ records }: SharedStore): WantedStore {
   return async (change) => {
     const changeRecord = (current?: WantedRecord) => {

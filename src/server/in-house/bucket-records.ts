@@ -10,14 +10,14 @@ import type { RecordKey } from '../store/record-store.ts'
 export const PREFIX = 'published'
 export const FILES = `${PREFIX}/files/`
 
-const Published = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
+const PublishedVersionSchema = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
 
 /** The digest is null once the version is unpublished. */
-export const PublishedModule = Published.extend({ digest: sha256.nullable() })
+export const PublishedModule = PublishedVersionSchema.extend({ digest: sha256.nullable() })
 
 /** It has no packages once the version is unpublished. */
-export const PublishedProvider = Published.extend({
-  /** When it was really published. Replicas of every release sign as of `publishedAt`, which is therefore backdated. */
+export const PublishedProvider = PublishedVersionSchema.extend({
+  /** The real publication time. All Terramirror releases sign as of `publishedAt`, which is therefore backdated. */
   acceptedAt: z.number().optional(),
   protocols: z.array(z.string()),
   packages: z.array(z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: sha256 })),
@@ -42,7 +42,10 @@ export class RecordLister {
     this.#records = records
   }
 
-  /** `record` is undefined for an invalid one, which has been logged. @throws MirrorError `BUCKET_*` */
+  /**
+   * `record` is undefined if it is invalid, which has been logged.
+   * @throws MirrorError `BUCKET_*`
+   */
   async list<T extends object>(prefix: RecordKey, schema: z.ZodType<T>) {
     const found = inBatches(await this.#records.list(prefix), async ({ key, etag }) => {
       const name = [...key, etag].join('/')
@@ -54,13 +57,13 @@ export class RecordLister {
     return await Array.fromAsync(found)
   }
 
-  /** As `list`, without keys and invalid records. */
+  /** Like `list`, but without keys and invalid records. */
   async valid<T extends object>(prefix: RecordKey, schema: z.ZodType<T>): Promise<T[]> {
     return (await this.list(prefix, schema)).map(({ record }) => record).filter((record) => record !== undefined)
   }
 }
 
-/** Where the records of an address are. */
+/** The key prefix of an address's published versions. */
 export function addressKey(item: ItemAddress): string[] {
   return [PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
 }
@@ -75,7 +78,7 @@ export function timeOf(record: PublishedRecord): number {
   return ('packages' in record ? record.acceptedAt : undefined) ?? record.publishedAt
 }
 
-/** The files that a record needs. */
+/** The digests of the files that a record references. */
 export function digestsOf(record: PublishedRecord | undefined) {
   if (record === undefined) return []
   return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []

@@ -18,7 +18,7 @@ import {
 import type { ReleaseRemover, RemovalScope } from './releases.ts'
 import { parseTombstoneName, Tombstone, type TombstoneStore } from './tombstones.ts'
 
-/** A younger file may belong to a version that is still being published. */
+/** A newer file may belong to a version that is still being published. */
 const ORPHAN_AGE_MS = 3_600_000
 
 /** Deletes published versions from the bucket. Every method throws MirrorError `BUCKET_*`. */
@@ -33,10 +33,10 @@ export class BucketRemoval implements ReleaseRemover {
 
   async find(item: ItemVersion) {
     const digests = digestsOf(await this.#store.records.read(keyOf(item), PublishedRecord).catch(skipInvalid))
-    return { places: digests.map((digest) => placeOf(FILES + digest)), digests }
+    return { places: digests.map((digest) => formatLocation(FILES + digest)), digests }
   }
 
-  /** The record is emptied rather than deleted, so that no replica can create it again, whatever its version. */
+  /** The record is emptied rather than deleted, so that no replica, however old, can create it again. */
   async remove(item: ItemVersion, { before, digests }: RemovalScope): Promise<Removal> {
     const { bucket, records, deletions } = this.#store
     const empty = (current: PublishedRecord | undefined): PublishedRecord | undefined => {
@@ -56,23 +56,26 @@ export class BucketRemoval implements ReleaseRemover {
         const owners = all.filter(({ record }) => digestsOf(record).some((each) => each === digest))
         if (owners.length === 0) return FILES + digest
         const reason = `it is also the content of ${owners.map(({ key }) => nameOfKey(key)).join(', ')}; unpublish that too`
-        result.remaining.push({ place: placeOf(FILES + digest), reason })
+        result.remaining.push({ place: formatLocation(FILES + digest), reason })
         return []
       })
     }
     const names = stored.map((digest) => FILES + digest)
-    result.removed.push(...(await deletions.delete(names, findUnowned)).map(placeOf))
+    result.removed.push(...(await deletions.delete(names, findUnowned)).map(formatLocation))
     if (digests.length > 0 && (await bucket.stat(recordFile(keyOf(item))))?.isVersioned) {
       const reason =
         'the bucket has versioning, so it keeps deleted objects; delete the noncurrent versions of these names with your S3 tools'
       for (const digest of digests) {
-        result.remaining.push({ place: placeOf(`${FILES}${digest} and ${blobName(digest)}`), reason })
+        result.remaining.push({ place: formatLocation(`${FILES}${digest} and ${blobName(digest)}`), reason })
       }
     }
     return result
   }
 
-  /** Deletes files that no record names, as a failed `publish` leaves them. Returns how many. Does nothing if a record is invalid. */
+  /**
+   * Deletes unreferenced files, such as those of a failed `publish`, and returns their number. Does nothing if a record
+   * is invalid.
+   */
   async deleteOrphans(): Promise<number> {
     const { bucket, deletions } = this.#store
     const isOld = (file: { modifiedAt: number } | undefined) => file && bucket.now() - file.modifiedAt > ORPHAN_AGE_MS
@@ -107,7 +110,7 @@ export class BucketRemoval implements ReleaseRemover {
     }
   }
 
-  /** Of all origins, because equal bytes share one file. */
+  /** Lists the records of all origins, because versions with equal bytes share one file. */
   async #listRecords() {
     return (
       await Promise.all(ITEM_KINDS.map((kind) => this.#lister.list([PREFIX, `${kind}s`], PublishedRecord)))
@@ -115,7 +118,7 @@ export class BucketRemoval implements ReleaseRemover {
   }
 }
 
-function placeOf(name: string): string {
+function formatLocation(name: string): string {
   return `${name} in the bucket`
 }
 

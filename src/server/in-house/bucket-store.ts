@@ -32,7 +32,7 @@ import { CLOCK_SKEW_MS, createKey } from './signing.ts'
 
 const DELETION_WAIT_MS = 30_000
 
-/** What was published to a fleet: files by their digest, and one signed record for each version, which is written last. */
+/** Stores the versions published to a fleet: files by digest, and one signed record per version, written last. */
 export class BucketStore implements ReleaseStore {
   readonly removal: BucketRemoval
   readonly #store: SharedStore
@@ -137,7 +137,7 @@ export class BucketStore implements ReleaseStore {
       first === undefined ? record : undefined,
     )
     if (stored !== record) return false
-    // A version with the same bytes may have been unpublished before this record named them.
+    // A version with the same bytes may have been unpublished before this record referenced the files.
     await deletions.waitFor([...files.keys()], DELETION_WAIT_MS)
     for (const [name, source] of files) if ((await bucket.stat(name)) === undefined) await bucket.upload(name, source)
     return true
@@ -147,9 +147,9 @@ export class BucketStore implements ReleaseStore {
   async *#download(digest: string): AsyncGenerator<Buffer> {
     const { bucket } = this.#store
     const hash = createHash('sha256')
-    for await (const piece of readObject(bucket, fileName(digest))) {
-      hash.update(piece)
-      yield piece
+    for await (const chunk of readObject(bucket, fileName(digest))) {
+      hash.update(chunk)
+      yield chunk
     }
     if (hash.digest('hex') === digest) return
     const record = fileName(digest)
@@ -159,8 +159,8 @@ export class BucketStore implements ReleaseStore {
 }
 
 /**
- * The signing key of a fleet. The first replica creates it. It is encrypted with the fleet's key, and encrypted again while
- * that key is rotated.
+ * Loads the fleet's signing key, which the first replica creates. It is encrypted with `shared.key`, and re-encrypted
+ * while `shared.key` is rotated.
  * @throws MirrorError `BUCKET_*`
  */
 export async function openSharedKey({ records, keys, bucket }: SharedStore): Promise<PrivateKey> {

@@ -12,7 +12,7 @@ import { listProviderEntries, moduleNames, PROVIDER_DEPTH } from './directory-st
 import { moduleVersionOf } from './module-files.ts'
 import type { ReleaseRemover } from './releases.ts'
 
-/** Deletes versions from an origin's directory, in every spelling and format, also those that are not served. */
+/** Deletes versions from an origin's directory, in every spelling and format, even if they are not served. */
 export class DirectoryRemoval implements ReleaseRemover {
   readonly #root: string
   readonly #isOptional: boolean
@@ -69,7 +69,7 @@ export class DirectoryRemoval implements ReleaseRemover {
   }
 }
 
-/** A directory that is named after the version goes as a whole, because GoReleaser leaves unpacked programs beside the zips. */
+/** A directory named after the version is deleted whole, because GoReleaser leaves binaries beside the zips. */
 async function findProviderEntries(directory: Directory, address: ProviderAddress, version: Version): Promise<Entry[]> {
   const versionOf = ({ name }: Entry) => parseReleaseFile(name)?.release?.version
   const found: Entry[] = []

@@ -26,18 +26,18 @@ const inUse = new Set<string>()
 
 export interface DirectoryStoreParts extends ModuleParts {
   readonly directory: Directory
-  /** As in `ProviderReading`. */
+  /** True if the origin has `keys`, so that a provider release needs SHA256SUMS and a signature. */
   readonly needsSignature: boolean
   /** `archives.minFree`. Bytes. */
   readonly minFree: number | undefined
-  /** Tells this mirror from others with the same directory, also after a restart. */
+  /** Distinguishes this mirror from others that share the directory, even after a restart. */
   readonly dataDir: string
 }
 
 /** The releases in an origin's directory: `HOST/NAMESPACE/TYPE/…` and `modules/NAMESPACE/NAME/SYSTEM/VERSION`. */
 export class DirectoryStore implements ReleaseStore {
   readonly #parts: DirectoryStoreParts
-  /** Begins the names of this mirror's staging directories. */
+  /** The name prefix of this mirror's staging directories. */
   readonly #owner: string
 
   constructor(parts: DirectoryStoreParts) {
@@ -52,7 +52,7 @@ export class DirectoryStore implements ReleaseStore {
     const found = await readProviderReleases(files, { directory, type: address.type, needsSignature })
     const releases = new Map(found.map((release) => [release.version, release]))
     for (const [path, denied] of directory.denied) {
-      const version = providerVersionOf(path)
+      const version = parseVersionFromPath(path)
       if (version === undefined || releases.get(version)?.packages.length) continue
       const top = entries.find((entry) => `${path}/`.startsWith(`${entry.path}/`))
       const publishedAt = Math.floor(top?.stats.mtimeMs ?? Date.now())
@@ -69,7 +69,7 @@ export class DirectoryStore implements ReleaseStore {
 
   addProvider(address: ProviderAddress, { version }: ProviderRelease, files: readonly string[]): Promise<boolean> {
     const { hostname, namespace, type } = address
-    // A directory is never renamed over one that has files.
+    // Renaming a directory fails if the target has files.
     return this.#add(files, [hostname, namespace, type, version], rename)
   }
 
@@ -92,14 +92,15 @@ export class DirectoryStore implements ReleaseStore {
       const stats = await unlessMissing(stat(path), undefined)
       if (stats === undefined || inUse.has(path)) continue
       if (!name.startsWith(this.#owner) && Date.now() - stats.mtimeMs <= ABANDONED_MS) continue
-      // Two containers can have the same `dataDir`. If the other one is still copying, it must fail, not publish a part.
+      // Two containers can have the same `dataDir`. If the other container is still copying, it must fail rather than
+      // publish an incomplete release.
       const trash = join(staging, this.#owner + randomUUID())
       await unlessMissing(rename(path, trash), undefined)
       await rm(trash, { recursive: true, force: true })
     }
   }
 
-  /** Begins one reading of an address. Throws if its directory is unreadable, which must not look as if it had no versions. */
+  /** Lists an address's entries. An unreadable directory throws, so that it does not appear to have no versions. */
   async #list(list: (directory: Directory) => Promise<Entry[]>): Promise<{ directory: Directory; entries: Entry[] }> {
     const { root, report } = this.#parts.directory
     const directory = new Directory(root, report)
@@ -109,11 +110,11 @@ export class DirectoryStore implements ReleaseStore {
     return { directory, entries }
   }
 
-  /** Copies the files to a hidden directory on the same file system, and lets `reveal` give them their name in one step. */
+  /** Copies the files to a hidden directory on the same file system. `moveIntoPlace` then publishes them atomically. */
   #add(
     files: readonly string[],
     names: readonly string[],
-    reveal: (staged: string, target: string) => Promise<void>,
+    moveIntoPlace: (staged: string, target: string) => Promise<void>,
   ): Promise<boolean> {
     const { root } = this.#parts.directory
     const staged = join(root, STAGING, this.#owner + randomUUID())
@@ -128,7 +129,7 @@ export class DirectoryStore implements ReleaseStore {
         for (const file of files) await copyDurably(file, join(staged, basename(file)))
         await syncDirectory(staged)
         await new DurableDirectories(root, { directory: 0o777, file: 0o666 }).ensure(dirname(target))
-        await reveal(staged, target)
+        await moveIntoPlace(staged, target)
         await syncDirectory(dirname(target))
         return true
       } catch (error) {
@@ -167,7 +168,7 @@ export class DirectoryStore implements ReleaseStore {
   }
 }
 
-/** What is directly in the directories of a provider. */
+/** The top-level entries in a provider's directories. */
 export async function listProviderEntries(directory: Directory, address: ProviderAddress): Promise<Entry[]> {
   const { hostname, namespace, type } = address
   const hosts = [...new Set([hostname, displayHostname(hostname)])]
@@ -180,7 +181,7 @@ export function moduleNames({ namespace, name, targetSystem }: ModuleAddress): s
 }
 
 /** The version that a path in `HOST/NAMESPACE/TYPE/` is named after. */
-function providerVersionOf(path: string): Version | undefined {
+function parseVersionFromPath(path: string): Version | undefined {
   return (
     parseReleaseFile(basename(path))?.release?.version ?? parseVersion(path.split('/')[3]?.replace(/^v/i, '') ?? '')
   )

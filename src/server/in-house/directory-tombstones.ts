@@ -17,30 +17,30 @@ export interface DirectoryTombstonesParts {
 }
 
 /**
- * One file for each tombstone in `.unpublished/` of the origin's directory, where backups and other mirrors find it. If that
- * directory cannot be written or is not mounted, the file is in `stateDir/unpublished/`.
+ * Stores each tombstone as a file in `.unpublished/` of the origin's directory, where backups and other mirrors find
+ * it. Falls back to `stateDir/unpublished/` if that directory is not writable or not mounted.
  */
 export class DirectoryTombstones implements TombstoneStore {
   readonly #parts: DirectoryTombstonesParts
-  readonly #places: readonly [string, string]
+  readonly #directories: readonly [string, string]
   /** By path. The directories are listed every few seconds, and their files are read only once. */
   #read = new Map<string, Tombstone | undefined>()
 
   constructor(parts: DirectoryTombstonesParts) {
     this.#parts = parts
-    this.#places = [join(parts.root, '.unpublished'), join(parts.stateDir, 'unpublished')]
+    this.#directories = [join(parts.root, '.unpublished'), join(parts.stateDir, 'unpublished')]
   }
 
   async list(): Promise<Tombstone[]> {
     const read = new Map<string, Tombstone | undefined>()
-    for (const place of this.#places) {
-      const names = await unlessMissing(readdir(place), []).catch((error: unknown) => {
+    for (const directory of this.#directories) {
+      const names = await unlessMissing(readdir(directory), []).catch((error: unknown) => {
         // `doctor` may run as a user who cannot read the mirror's private state.
-        if (place === this.#places[1] && errnoOf(error) === 'EACCES') return []
+        if (directory === this.#directories[1] && errnoOf(error) === 'EACCES') return []
         throw error
       })
       for (const name of names) {
-        const path = join(place, name)
+        const path = join(directory, name)
         if (name.endsWith('.json')) read.set(path, this.#read.get(path) ?? (await this.#parse(path)))
       }
     }
@@ -49,7 +49,7 @@ export class DirectoryTombstones implements TombstoneStore {
   }
 
   async put(tombstone: Tombstone): Promise<void> {
-    const [shared, own] = this.#places
+    const [shared, own] = this.#directories
     const writeOwn = () => withStorageErrors('write to', own, () => write(own, tombstone))
     // Mounting a volume would hide what was written to its mount point.
     await ((await isVacant(this.#parts.root)) ? writeOwn() : write(shared, tombstone).catch(writeOwn))
@@ -57,7 +57,7 @@ export class DirectoryTombstones implements TombstoneStore {
   }
 
   async delete(tombstone: Tombstone): Promise<void> {
-    for (const path of this.#places.map((place) => fileOf(place, tombstone))) {
+    for (const path of this.#directories.map((directory) => tombstonePath(directory, tombstone))) {
       // A read-only file system also fails to delete what does not exist.
       if (await unlessMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
     }
@@ -75,22 +75,22 @@ export class DirectoryTombstones implements TombstoneStore {
   }
 }
 
-/** The name of a version can be longer than that of a file. */
-function fileOf(place: string, { item }: Tombstone): string {
-  return join(place, `${hash('sha256', item)}.json`)
+/** Uses a hash, because an item name can be too long for a file name. */
+function tombstonePath(directory: string, { item }: Tombstone): string {
+  return join(directory, `${hash('sha256', item)}.json`)
 }
 
-async function write(place: string, tombstone: Tombstone): Promise<void> {
+async function write(directory: string, tombstone: Tombstone): Promise<void> {
   // Not recursive: a directory that is not mounted must stay missing.
-  await mkdir(place).catch((error: unknown) => (errnoOf(error) === 'EEXIST' ? undefined : Promise.reject(error)))
-  if (!(await lstat(place)).isDirectory()) throw new Error('it is not a directory')
-  const temporary = join(place, randomUUID())
+  await mkdir(directory).catch((error: unknown) => (errnoOf(error) === 'EEXIST' ? undefined : Promise.reject(error)))
+  if (!(await lstat(directory)).isDirectory()) throw new Error('it is not a directory')
+  const temporary = join(directory, randomUUID())
   try {
     await writeFile(temporary, `${JSON.stringify(tombstone)}\n`, { flush: true })
-    await rename(temporary, fileOf(place, tombstone))
+    await rename(temporary, tombstonePath(directory, tombstone))
   } finally {
     await rm(temporary, { force: true })
   }
-  await syncDirectory(place)
-  await syncDirectory(dirname(place))
+  await syncDirectory(directory)
+  await syncDirectory(dirname(directory))
 }

@@ -62,7 +62,7 @@ export class Directory {
     return files
   }
 
-  /** Undefined if `path` is gone, or closed to this user, which is reported. Throws other system errors. */
+  /** Undefined if `path` is missing, or if access is denied, which is reported. Throws other system errors. */
   async unlessUnreadable<T>(path: string, reading: Promise<T>): Promise<T | undefined> {
     try {
       return await reading
@@ -99,12 +99,12 @@ export class Directory {
   }
 }
 
-/** True if a directory is missing or empty, as a volume is while it is not mounted. */
+/** A volume looks like this while it is not mounted. */
 export async function isVacant(root: string): Promise<boolean> {
   return (await unlessMissing(readdir(root), [])).length === 0
 }
 
-/** Runs `inspect` once for each state of a file. `bytes` is the size of its result. Failures are not remembered. */
+/** Runs `inspect` once for each state of a file. `bytes` is the size of its result. Failures are not cached. */
 export function inspectOnce<T>(purpose: string, entry: Entry, inspect: () => Promise<T>, bytes = 0): Promise<T> {
   const { ino, size, mtimeMs, ctimeMs } = entry.stats
   const key = [purpose, entry.absolutePath, ino, size, mtimeMs, ctimeMs].join(' ')
@@ -116,7 +116,7 @@ export function inspectOnce<T>(purpose: string, entry: Entry, inspect: () => Pro
   return result
 }
 
-/** A name as addresses spell it. */
+/** Converts a name to the form that addresses use. */
 export function foldCase(name: string): string {
   return name.toLowerCase().normalize('NFC')
 }

@@ -42,7 +42,7 @@ export async function readModuleReleases(
         denied: directory.denied.get(entry.path),
         open: async (signal) =>
           stats.isDirectory()
-            ? await openModuleDirectory(await listSettled(absolutePath, parts.limits), parts.limits)
+            ? await openModuleDirectory(await listWhenStable(absolutePath, parts.limits), parts.limits)
             : await openModuleArchive(() => createReadStream(absolutePath), parts, signal),
       }
     },
@@ -52,7 +52,7 @@ export async function readModuleReleases(
 
 /** One entry for each version. The canonical spelling wins, then a directory, then a `.tar.gz`. */
 function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Version, Entry> {
-  const isCanonical = (entry: Entry): boolean => parseModuleVersion(spellingOf(entry)) === spellingOf(entry)
+  const isCanonical = (entry: Entry): boolean => parseModuleVersion(getVersionText(entry)) === getVersionText(entry)
   const chosen = new Map<Version, Entry>()
   for (const entry of entries.toSorted((a, b) => Number(isCanonical(b)) - Number(isCanonical(a)))) {
     const { path, name } = entry
@@ -73,14 +73,14 @@ function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Ve
 
 /** The version that an entry of `modules/NAMESPACE/NAME/SYSTEM` is named after. */
 export function moduleVersionOf(entry: Entry): Version | undefined {
-  return isCandidate(entry) ? parseModuleVersion(spellingOf(entry).replace(/^V/, 'v')) : undefined
+  return isCandidate(entry) ? parseModuleVersion(getVersionText(entry).replace(/^V/, 'v')) : undefined
 }
 
 function isCandidate({ name, stats }: Entry): boolean {
   return stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
 }
 
-function spellingOf({ name, stats }: Entry): string {
+function getVersionText({ name, stats }: Entry): string {
   return stats.isDirectory() ? name : name.replace(ARCHIVE, '')
 }
 
@@ -88,8 +88,8 @@ function spellingOf({ name, stats }: Entry): string {
 async function measureComplete(entry: Entry, directory: Directory, limits: ModuleLimits): Promise<number | undefined> {
   const { path, absolutePath, stats } = entry
   const check = async (): Promise<number> => {
-    if (!stats.isDirectory()) return await assertWholeArchive(entry, limits).then(() => stats.size)
-    const { entries } = await listSettled(absolutePath, limits)
+    if (!stats.isDirectory()) return await assertCompleteArchive(entry, limits).then(() => stats.size)
+    const { entries } = await listWhenStable(absolutePath, limits)
     return entries.reduce((sum, each) => sum + (each.kind === 'file' ? each.size : 0), 0)
   }
   try {
@@ -103,8 +103,8 @@ async function measureComplete(entry: Entry, directory: Directory, limits: Modul
 }
 
 /** Waits if the last change is recent. @throws MirrorError `MODULE_INVALID` if the directory is still changing */
-async function listSettled(path: string, limits: ModuleLimits): Promise<ModuleListing> {
-  // Listing can be slow, and says nothing about the time after it began.
+async function listWhenStable(path: string, limits: ModuleLimits): Promise<ModuleListing> {
+  // Listing can be slow, and may miss changes made after it began.
   const listedAt = Date.now()
   const listing = await listModuleDirectory(path, limits)
   if (!listing.entries.some((entry) => isConfigurationFile(entry.path))) {
@@ -122,13 +122,13 @@ async function listSettled(path: string, limits: ModuleLimits): Promise<ModuleLi
 }
 
 /** Both formats have a recognizable end. @throws MirrorError `MODULE_INVALID` */
-async function assertWholeArchive({ name, absolutePath, stats }: Entry, limits: ModuleLimits): Promise<void> {
+async function assertCompleteArchive({ name, absolutePath, stats }: Entry, limits: ModuleLimits): Promise<void> {
   if (stats.size === 0) throw invalidModule('it is empty')
   try {
     if (/\.zip$/i.test(name)) return (await openPromise(absolutePath)).close()
-    await pipeline(createReadStream(absolutePath), createGunzip(), async (pieces: AsyncIterable<Buffer>) => {
+    await pipeline(createReadStream(absolutePath), createGunzip(), async (chunks: AsyncIterable<Buffer>) => {
       let size = 0
-      for await (const { length } of pieces) {
+      for await (const { length } of chunks) {
         size += length
         if (size > limits.unpackedBytes) throw new Error(`it has more than ${limits.unpackedBytes} bytes`)
       }

@@ -18,13 +18,14 @@ export interface OriginKeys {
   readonly signingKey: PrivateKey | undefined
   /** Undefined if the origin has no key file. */
   describe(): KeyState | undefined
-  /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider that was published at this time */
+  /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider published at this time */
   assertUsable(publishedAt: number): void
 }
 
 /**
- * Reads the key file of an origin. A key that has expired or is revoked affects only this origin's providers. So does any other
- * fault of a file that `hasWorked`. In a file that has never worked, such a fault is a mistake in the configuration.
+ * Reads an origin's key file. An expired or revoked key affects only this origin's providers, as does any other problem
+ * with a file that has worked before (`hasWorked`). In a file that has never worked, such a problem is a configuration
+ * error.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readOriginKeys(
@@ -44,7 +45,7 @@ export async function readOriginKeys(
     },
   )
   const expiresAt = until > 0 && Number.isFinite(until) ? new Date(until).toISOString() : null
-  const trouble = (): string => {
+  const describeProblem = (): string => {
     if (expiresAt === null) return fault === undefined ? 'is revoked' : 'cannot be read'
     return `${Date.now() < until ? 'expires' : 'expired'} on ${expiresAt.slice(0, 10)} at ${expiresAt.slice(11, 16)} UTC`
   }
@@ -52,13 +53,14 @@ export async function readOriginKeys(
     publishers,
     signingKey,
     describe() {
-      const warning = Date.now() < until - WARN_AHEAD_MS ? null : (fault ?? `the key in ${setting} ${trouble()}`)
+      const warning =
+        Date.now() < until - WARN_AHEAD_MS ? null : (fault ?? `the key in ${setting} ${describeProblem()}`)
       return { isUsable: Date.now() < until, expiresAt, warning }
     },
     assertUsable(publishedAt) {
       if (Math.min(publishedAt, Date.now()) < until) return
       // Clients read this message, so it names no file.
-      const message = `the key in ${setting} ${trouble()}; the mirror's operator must renew or replace it, and reload the mirror`
+      const message = `the key in ${setting} ${describeProblem()}; the mirror's operator must renew or replace it, and reload the mirror`
       throw new MirrorError('ORIGIN_KEY_UNUSABLE', message, { host })
     },
   }
@@ -67,13 +69,13 @@ export async function readOriginKeys(
 interface Content {
   readonly publishers?: readonly SigningKey[]
   readonly signingKey?: PrivateKey
-  /** As `signsUntil`. */
+  /** The result of `getSigningKeyExpiry`. */
   readonly until: number
   readonly fault?: string
 }
 
-async function readContent(file: string, setting: string, isOfPublishers: boolean): Promise<Content> {
-  if (isOfPublishers) return { publishers: await readPublisherKeys(file, setting), until: Number.POSITIVE_INFINITY }
+async function readContent(file: string, setting: string, hasPublisherKeys: boolean): Promise<Content> {
+  if (hasPublisherKeys) return { publishers: await readPublisherKeys(file, setting), until: Number.POSITIVE_INFINITY }
   const signingKey = await readSigningKeyFile(file, setting)
   return { signingKey, until: await signsUntil(signingKey) }
 }

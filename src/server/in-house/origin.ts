@@ -32,17 +32,17 @@ import { surveyDirectory } from './survey.ts'
 import { hideUnpublished, type TombstoneStore, Tombstones, withEarlier } from './tombstones.ts'
 import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
 
-/** Requests for unknown addresses cause at most one survey in this time. */
-const SURVEY_PAUSE_MS = 60_000
+/** Requests for unknown addresses cause at most one scan of the directory in this time. */
+const MIN_SCAN_INTERVAL_MS = 60_000
 const MAX_LOGGED_PROBLEMS = 10_000
 
 export interface InHouseParts extends ModuleParts {
   readonly config: Config
-  /** In a fleet, what is published goes here instead of the directory. */
+  /** In a fleet, published versions go here instead of the directory. */
   readonly bucket: BucketStore | undefined
   /** The key for origins that configure none. */
   readonly ownKey: () => Promise<PrivateKey>
-  /** As in `readOriginKeys`. */
+  /** True if the key file was read successfully before. */
   readonly hasWorked: (keyFile: string) => Promise<boolean>
   /** In `stateDir`. */
   readonly records: RecordStore
@@ -54,9 +54,9 @@ export interface InHouseParts extends ModuleParts {
 export interface InHouseOrigin {
   readonly providers: ProviderUpstream
   readonly modules: ModuleUpstream
-  /** The origins that serve a module that is published to this one. */
+  /** The origins that serve a module published to this origin. */
   readonly moduleHosts: readonly Hostname[]
-  /** The origins that serve a module that is copied into this one's directory. */
+  /** The origins that serve a module copied into this origin's directory. */
   readonly directoryHosts: readonly Hostname[]
   readonly index: PublishedIndex
   readonly tombstones: Tombstones
@@ -65,7 +65,7 @@ export interface InHouseOrigin {
   readonly keys: Pick<OriginKeys, 'describe'>
   /** @throws MirrorError `STORAGE_FAILED` if the directory has lost everything that was published to it */
   assertMounted(): Promise<void>
-  /** @throws MirrorError as `publish`; `ORIGIN_KEY_UNUSABLE` */
+  /** @throws MirrorError `REQUEST_INVALID`, `VERSION_EXISTS`, `ORIGIN_KEY_UNUSABLE`, `STORAGE_*`, `BUCKET_*` */
   publish(upload: Upload): Promise<PublishResult>
   /** Opens the signing key, deletes partial copies, and logs what is wrong in the directory. Never rejects. */
   start(): Promise<void>
@@ -138,10 +138,10 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
   const warn = (what: string) => (err: unknown) => {
     if (!shutdown.aborted) log.warn({ origin: hostname, err }, `could not ${what} of an in-house origin`)
   }
-  let nextSurveyAt = 0
-  const survey = async (): Promise<void> => {
-    if (performance.now() < nextSurveyAt) return
-    nextSurveyAt = performance.now() + SURVEY_PAUSE_MS
+  let nextScanAt = 0
+  const scan = async (): Promise<void> => {
+    if (performance.now() < nextScanAt) return
+    nextScanAt = performance.now() + MIN_SCAN_INTERVAL_MS
     const items = await unlessMissing(directory.survey(shutdown), undefined)
     if (items === undefined && bucket === undefined) {
       const message =
@@ -171,14 +171,14 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     keys: rules.keys,
     signingKey,
     assertKeysUsable: originKeys.assertUsable,
-    // Replicas of every release must sign alike, so in a fleet only the bucket's record backdates a signature.
+    // All Terramirror releases must sign identically, so in a fleet only the bucket's record backdates a signature.
     backdateMs: bucket === undefined ? CLOCK_SKEW_MS : 0,
     maxArchiveBytes: limits.downloadBytes,
-    onNotFound: () => void survey().catch(warn('read the directory')),
+    onNotFound: () => void scan().catch(warn('read the directory')),
   }
-  const used = ['published-to', hash('sha256', root)]
+  const publishedMarkerKey = ['published-to', hash('sha256', root)]
   const assertMounted = async (): Promise<void> => {
-    if (bucket !== undefined || (await records.get(used)) === undefined) return
+    if (bucket !== undefined || (await records.get(publishedMarkerKey)) === undefined) return
     if (!(await withStorageErrors('read', root, () => isVacant(root)))) return
     const message = `${root} is missing or empty, although versions were published to it; mount or restore it, or start over with mkdir -p ${root}/modules`
     throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
@@ -202,11 +202,11 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
         originKeys.assertUsable(Date.now())
         if (rules.keys === undefined) await signingKey()
       }
-      // Files that are published in place of a volume disappear when it is mounted again.
+      // Files published to an empty mount point disappear when the volume is mounted again.
       await assertMounted()
       if (bucket === undefined) await withStorageErrors('publish to', root, () => mkdir(root, { recursive: true }))
       const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
-      if (bucket === undefined) await records.put(used, { root }).catch(warn('remember the directory'))
+      if (bucket === undefined) await records.put(publishedMarkerKey, { root }).catch(warn('remember the directory'))
       return result
     },
     async start() {
@@ -218,7 +218,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       if (warning) log.warn({ origin: hostname, problem: warning }, 'the key of an in-house origin needs attention')
       await Promise.all([
         isUsable && (rules.keys ?? logKey().catch(warn('open the signing key'))),
-        survey().catch(warn('read the directory')),
+        scan().catch(warn('read the directory')),
         directory.deleteAbandoned().catch(warn('delete the partial copies')),
       ])
     },

@@ -45,7 +45,7 @@ export class InHouseOrigins {
     this.#parts = parts
   }
 
-  /** True also before the configuration is applied. */
+  /** Works even before the configuration is applied. */
   has(host: string): boolean {
     return this.#parts.config.origins[host]?.filesystem !== undefined
   }
@@ -59,7 +59,7 @@ export class InHouseOrigins {
     return this.#origins
   }
 
-  /** An origin that fails or hangs costs the others nothing. */
+  /** An origin that fails or hangs does not affect the others. */
   readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
     const lists = Array.from(this.#origins, async ([host, { index }]) => {
       if (isCurrent) index.forget()
@@ -80,7 +80,7 @@ export class InHouseOrigins {
     await withStorageErrors('read', hostname, async () => await this.find(hostname)?.tombstones.assertUnused(item))
   }
 
-  /** For the name of a version or package, as of the last time that the tombstones were read. */
+  /** Takes the name of a version or package, and uses the tombstones as last read. */
   async isUnpublished(name: string): Promise<boolean> {
     const [address = '', version] = name.split(' ')
     const tombstones = await this.find(address.slice(0, address.indexOf('/')) as Hostname)?.tombstones.recent()
@@ -91,7 +91,10 @@ export class InHouseOrigins {
   readonly sign = async (digests: ReadonlyMap<string, string>): Promise<SignedChecksums> =>
     await signChecksums(digests, await this.#openOwnKey())
 
-  /** Reads the key files of a configuration, and returns the function that applies it. @throws MirrorError `CONFIGURATION` */
+  /**
+   * Reads a configuration's key files, and returns the function that applies it.
+   * @throws MirrorError `CONFIGURATION`
+   */
   async prepare(config: Config): Promise<() => void> {
     const opened = new Map<Hostname, InHouseOrigin>()
     for (const [host, { filesystem }] of Object.entries(config.origins)) {
@@ -106,7 +109,9 @@ export class InHouseOrigins {
           providers: watchProviders(providers, watch),
           modules: watchModules(modules, watch),
         })
-        this.#starting = this.#starting.then(() => Promise.all([origin.start(), this.#rememberKeyFile(host, config)]))
+        this.#starting = this.#starting.then(() =>
+          Promise.all([origin.start(), this.#recordWorkingKeyFile(host, config)]),
+        )
       }
       this.#origins = opened
       if (opened.size > 0) this.#first.resolve()
@@ -117,7 +122,9 @@ export class InHouseOrigins {
     }
   }
 
-  /** Starts `work` once there is an in-house origin, which a reload may add. It must end at the shutdown, and never reject. */
+  /**
+   * Starts `work` once an in-house origin exists, possibly after a reload. It must end at shutdown and never reject.
+   */
   runInBackground(work: () => Promise<void>): void {
     void this.#first.promise.then(() => {
       this.#background = work()
@@ -131,7 +138,7 @@ export class InHouseOrigins {
 
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
     const { sharedStore, records, limitsOf, ...shared } = this.#parts
-    const hasWorked = async (file: string) => (await records.get(recordOf(file))) !== undefined
+    const hasWorked = async (file: string) => (await records.get(keyFileRecordKey(file))) !== undefined
     const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
     const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketStore(sharedStore, parts)
@@ -139,11 +146,11 @@ export class InHouseOrigins {
   }
 
   /** Never rejects. */
-  async #rememberKeyFile(host: Hostname, { origins }: Config): Promise<void> {
+  async #recordWorkingKeyFile(host: Hostname, { origins }: Config): Promise<void> {
     const { records, log } = this.#parts
     const file = origins[host]?.keys ?? origins[host]?.signingKeyFile
     if (file === undefined) return
-    await records.put(recordOf(file), { file }).catch((err: unknown) => {
+    await records.put(keyFileRecordKey(file), { file }).catch((err: unknown) => {
       log.warn({ origin: host, err }, 'could not record that a key file works')
     })
   }
@@ -163,6 +170,6 @@ export class InHouseOrigins {
   }
 }
 
-function recordOf(keyFile: string): RecordKey {
+function keyFileRecordKey(keyFile: string): RecordKey {
   return ['key-files', hash('sha256', keyFile)]
 }

@@ -18,13 +18,13 @@ import type { FileProblem, ProviderPackage, ProviderRelease } from './releases.t
 
 /** The limit for SHA256SUMS, a signature or a manifest. */
 const MAX_METADATA_BYTES = 1_000_000
-/** What the public registry assumes without a manifest. Clients negotiate the real version when they start a provider. */
+/** The public registry's default without a manifest. Clients negotiate the real version when they start a provider. */
 const DEFAULT_PROTOCOLS = ['5.0']
 /** `VERSION/OS_ARCH/terraform-provider-…`, as in a plugin cache. */
 const UNPACKED = /\/\d[^/]*\/[a-z0-9]+_[a-z0-9]+\/terraform-provider-[^/]+$/
 const ELF_MACHINES: Record<string, number> = { amd64: 0x3e, arm64: 0xb7 }
 
-const Manifest = z.object({
+const ManifestSchema = z.object({
   metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
 })
 
@@ -40,17 +40,17 @@ type NamedFile = Entry & ReleaseFile
 /** Groups the files of one provider into releases. Reports every file that cannot be served. */
 export async function readProviderReleases(
   entries: readonly Entry[],
-  reading: ProviderReading,
+  options: ProviderReading,
 ): Promise<ProviderRelease[]> {
-  const files = entries.flatMap((entry) => nameFile(entry, reading) ?? [])
+  const files = entries.flatMap((entry) => identifyFile(entry, options) ?? [])
   const unversioned = files.filter(({ release }) => release === undefined)
   const releases: ProviderRelease[] = []
   for (const [version, all] of Map.groupBy(files, ({ release }) => release?.version)) {
     if (version === undefined) continue
-    const own = withOneSpelling(version, all, reading)
+    const own = withOneSpelling(version, all, options)
     const directories = new Set(own.map(({ path }) => posix.dirname(path)))
     const beside = unversioned.filter(({ path }) => directories.has(posix.dirname(path)))
-    releases.push(await readRelease(version, [...own, ...beside], reading))
+    releases.push(await readRelease(version, [...own, ...beside], options))
   }
   return releases
 }
@@ -63,7 +63,7 @@ export function digestsOfVersion(sums: Buffer, version: Version): Map<string, Sh
 }
 
 /** Undefined for other files, of which GoReleaser and `providers mirror` leave many. */
-function nameFile(entry: Entry, { directory: { report }, type }: ProviderReading): NamedFile | undefined {
+function identifyFile(entry: Entry, { directory: { report }, type }: ProviderReading): NamedFile | undefined {
   const { path, name } = entry
   const file = parseReleaseFile(name)
   if (file !== undefined && (file.release?.type ?? type) === type) return { ...entry, ...file }
@@ -91,8 +91,8 @@ function withOneSpelling(version: Version, files: NamedFile[], { directory }: Pr
   return files.filter(isChosen)
 }
 
-async function readRelease(version: Version, files: NamedFile[], reading: ProviderReading): Promise<ProviderRelease> {
-  const { directory, needsSignature } = reading
+async function readRelease(version: Version, files: NamedFile[], options: ProviderReading): Promise<ProviderRelease> {
+  const { directory, needsSignature } = options
   const [sumsFile, signatureFile, manifestFile] = ['sums', 'signature', 'manifest'].map((role) =>
     files.find((file) => file.role === role),
   )
@@ -125,7 +125,7 @@ async function readRelease(version: Version, files: NamedFile[], reading: Provid
     if (platform === undefined) continue
     const problems = await directory.unlessUnreadable(
       path,
-      findProblems(zip, { type: reading.type, platform, digests, first: packages.get(formatPlatform(platform)) }),
+      findProblems(zip, { type: options.type, platform, digests, first: packages.get(formatPlatform(platform)) }),
     )
     for (const problem of problems ?? []) directory.report({ ...problem, path })
     if (problems === undefined || problems.some(({ level }) => level === 'rejected')) continue
@@ -151,7 +151,7 @@ async function readMetadata(file: Entry, directory: Directory): Promise<Buffer |
 
 function readProtocols({ path }: Entry, manifest: Buffer | undefined, { report }: Directory): string[] | undefined {
   try {
-    return Manifest.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
+    return ManifestSchema.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
   } catch {
     const remedy = 'Write { "version": 1, "metadata": { "protocol_versions": ["6.0"] } }, or delete the file.'
     report({ path, level: 'advice', text: 'names no protocol versions, so 5.0 is assumed', remedy })
@@ -207,10 +207,10 @@ async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem
 
 /** The cache does not check signed archives for safety, and the mirror must not sign an unsafe one. */
 async function inspectZip(path: string, { type, platform }: ZipContext): Promise<ZipProblem[]> {
-  const unsafety = await findUnsafety(path)
-  if (unsafety !== undefined) {
+  const unsafeEntry = await findUnsafety(path)
+  if (unsafeEntry !== undefined) {
     const remedy = 'Wait until the copy has finished, or pack it again with plain files only.'
-    return [{ level: 'rejected', text: `is incomplete or unsafe: ${unsafety}`, remedy }]
+    return [{ level: 'rejected', text: `is incomplete or unsafe: ${unsafeEntry}`, remedy }]
   }
   const program = `terraform-provider-${type}`
   const isProgram = (name: string): boolean =>
@@ -234,7 +234,7 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
   } finally {
     zip.close()
   }
-  // Clients run the first one by name.
+  // Clients run the program whose name sorts first.
   const [first, ...others] = found.sort((a, b) => (a.name < b.name ? -1 : 1))
   if (first !== undefined) {
     const other = others.find(({ name, isExecutable }) => isExecutable && !name.startsWith(`${first.name}.`))
@@ -242,7 +242,7 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
       const text = `has ${other.name}, but clients would run ${first.name}`
       return [{ level: 'unusable', text, remedy: 'Pack only one of them, into a new zip.' }]
     }
-    if (first.header && isMisplacedElf(first.header, platform)) {
+    if (first.header && isWrongPlatformElf(first.header, platform)) {
       const text = `has a program that was not built for ${formatPlatform(platform)}`
       return [{ level: 'unusable', text, remedy: 'Set GOOS and GOARCH when you build it.' }]
     }
@@ -255,7 +255,7 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
 }
 
 /** A Linux runner builds for itself if `GOOS` or `GOARCH` is not set. */
-function isMisplacedElf(header: Buffer, { os, arch }: Platform): boolean {
+function isWrongPlatformElf(header: Buffer, { os, arch }: Platform): boolean {
   if (header.toString('latin1', 0, 4) !== '\x7fELF') return false
   return os === 'darwin' || os === 'windows' || (arch in ELF_MACHINES && header[18] !== ELF_MACHINES[arch])
 }
@@ -266,7 +266,7 @@ async function findDamage(path: string): Promise<string | undefined> {
   try {
     for await (const entry of zip.eachEntry()) {
       let crc = 0
-      for await (const piece of await zip.openReadStreamPromise(entry)) crc = crc32(piece, crc)
+      for await (const chunk of await zip.openReadStreamPromise(entry)) crc = crc32(chunk, crc)
       if (crc !== entry.crc32) return 'a checksum is wrong'
     }
     return undefined

@@ -4,16 +4,16 @@ import { formatItemName, type ItemAddress } from '../../terraform/protocol/item-
 import type { Published, PublishedItem } from '../operations/published.ts'
 import type { ReleaseSource } from './releases.ts'
 
-/** As long as clients get the same version list. */
+/** Matches how long an in-house version list is cached. */
 const MIN_REUSE_MS = 2_000
-/** At most about one part in this many of the time is spent on reading a large origin. */
-const REST_FACTOR = 10
-/** The first reading checks every archive, and takes much longer than the next. */
-const MAX_REST_MS = 15_000
+/** A result is reused for this many times as long as it took to read, which limits the load of a large origin. */
+const REUSE_FACTOR = 10
+/** The first read checks every archive, and takes much longer than later reads. */
+const MAX_REUSE_MS = 15_000
 /** After this time, a caller gets the previous result. */
-const PATIENCE_MS = 1_000
+const MAX_WAIT_MS = 1_000
 
-/** Remembers for a few seconds what an in-house origin has. It costs nothing until it is used. */
+/** Caches the list of an in-house origin's items for a few seconds. It costs nothing until it is used. */
 export class PublishedIndex {
   readonly #read: () => Promise<Published>
   #state: { last?: { published: Published; freshUntil: number }; reading?: Promise<Published> | undefined } = {}
@@ -30,15 +30,15 @@ export class PublishedIndex {
     const update = async (): Promise<Published> => {
       const startedAt = performance.now()
       const published = await this.#read()
-      const restMs = Math.min(MAX_REST_MS, REST_FACTOR * (performance.now() - startedAt))
-      state.last = { published, freshUntil: Math.max(startedAt + MIN_REUSE_MS, performance.now() + restMs) }
+      const reuseMs = Math.min(MAX_REUSE_MS, REUSE_FACTOR * (performance.now() - startedAt))
+      state.last = { published, freshUntil: Math.max(startedAt + MIN_REUSE_MS, performance.now() + reuseMs) }
       return published
     }
     state.reading ??= update().finally(() => {
       state.reading = undefined
     })
     const { reading } = state
-    return last === undefined || (await settledWithin(reading, PATIENCE_MS)) ? await reading : last.published
+    return last === undefined || (await settledWithin(reading, MAX_WAIT_MS)) ? await reading : last.published
   }
 
   /** The next result includes every change until now. */

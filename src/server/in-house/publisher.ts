@@ -34,7 +34,7 @@ const MAX_FILES = 100
 /** All packages of a release together may be this many times as large as `archives.maxArchiveSize`. */
 const MAX_RELEASE_ARCHIVES = 4
 
-/** Identifies the content of a version: the SHA-256 of each package by its platform, or the digest of a module's files. */
+/** Identifies a version's content: the SHA-256 of each package by platform, or the digest of a module's files. */
 export type Digests = ReadonlyMap<string, string>
 
 export interface PublisherParts extends ModuleParts, ReleaseRules {
@@ -51,7 +51,7 @@ export interface Upload {
   /** Publishes a release that looks broken, with warnings. */
   readonly force: boolean
   /**
-   * What clients have already installed of a version, even if its files were deleted from the origin since.
+   * The digests that clients have already installed for a version, even if the origin has lost its files since.
    * @throws MirrorError `VERSION_EXISTS` if it was unpublished
    */
   readonly findInstalled: (item: ItemVersion) => Promise<Digests>
@@ -67,7 +67,7 @@ interface Candidate {
   add(): Promise<boolean>
 }
 
-const addresses = new SerialByKey()
+const serialByAddress = new SerialByKey()
 
 /**
  * Validates an upload in a temporary directory, then adds it to the origin in one step.
@@ -105,7 +105,10 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     files.map(({ name }) => name),
     listedFiles(release.sums?.toString() ?? ''),
   )
-  assertWorks([...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatProblem)], upload)
+  assertUsableUnlessForced(
+    [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatProblem)],
+    upload,
+  )
   const paths = files.map(({ absolutePath }) => absolutePath)
   const digests = await packageDigests(release)
   const result = await addOnce(upload, parts, {
@@ -133,9 +136,9 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   })
   assertAcceptable(checkModuleTree('the module', tree))
   const findings = await checkModule(tree.files, { signal })
-  const warnings = [...assertWorks(findings.errors, upload), ...findings.warnings, ...tree.changes]
+  const warnings = [...assertUsableUnlessForced(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
-  await pipeline(packTar(tarFilesOf(tree)), createGzip(), createWriteStream(archive), { signal })
+  await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, parts, {
     item: { kind: 'module', address, version },
     digests: moduleDigests(tree),
@@ -150,7 +153,10 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   return { ...result, platforms: [], warnings }
 }
 
-/** Constraints treat `1.2.0`, `1.2.0+2` and `1.2.0.0` alike, so one could displace another. @throws MirrorError `VERSION_EXISTS` */
+/**
+ * Constraints treat `1.2.0`, `1.2.0+2` and `1.2.0.0` as equal, so one could displace another.
+ * @throws MirrorError `VERSION_EXISTS`
+ */
 function findRelease<T extends ProviderRelease | ModuleRelease>(
   releases: readonly T[],
   { item }: Upload,
@@ -173,9 +179,9 @@ function addOnce(
   const subject = { address: formatItemAddress(item), version: item.version }
   const isContained = (other: Digests): boolean => [...other].every(([name, digest]) => digests.get(name) === digest)
   const isSame = (other: Digests | undefined): boolean => other?.size === digests.size && isContained(other)
-  const adding = addresses.run(subject.address.toLowerCase(), async () => {
+  const adding = serialByAddress.run(subject.address.toLowerCase(), async () => {
     let published = await findPublished(store)
-    // Other replicas may lack what is in this one's directory.
+    // Other replicas may lack the files in this replica's directory.
     if (bucket !== undefined && isSame(published)) published = await findPublished(bucket)
     if (published === undefined) {
       if (!isContained(await findInstalled(item)))
@@ -187,13 +193,13 @@ function addOnce(
     if (isSame(published)) return { ...subject, outcome: 'unchanged' as const }
     throw versionExists(subject, 'it has different files')
   })
-  // Otherwise the workspace would take the blame for a file of the origin.
+  // Otherwise an error about a file of the origin would be reported with the workspace's path.
   return adding.catch((error: NodeJS.ErrnoException) => {
     throw error.path === undefined ? error : storageError('read', error.path, error)
   })
 }
 
-/** Writes the files of a tar into the upload's directory. Only the names of release files pass, so none can leave it. */
+/** Extracts a tar into the upload's directory. Only release file names are accepted, so no path can escape it. */
 async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Promise<void> {
   const names = new Set<string>()
   let bytes = 0
@@ -221,12 +227,11 @@ async function packageDigests({ packages }: ProviderRelease): Promise<Digests> {
   return digests
 }
 
-/** The `Digests` of a module. */
 export function moduleDigests({ revision }: Pick<ModuleTree, 'revision'>): Digests {
   return new Map([['files', revision.kind === 'archive' ? revision.digest : revision.commit]])
 }
 
-async function* tarFilesOf({ files }: ModuleTree): AsyncGenerator<TarFile> {
+async function* toTarFiles({ files }: ModuleTree): AsyncGenerator<TarFile> {
   for (const [name, { size, executable, read }] of files) {
     yield { name, size, mode: executable ? 0o755 : 0o644, content: read() }
   }
@@ -239,7 +244,7 @@ function assertAcceptable(problems: readonly FileProblem[]): void {
 }
 
 /** Returns the errors if `force` overrides them. */
-function assertWorks(errors: readonly string[], { force }: Upload): readonly string[] {
+function assertUsableUnlessForced(errors: readonly string[], { force }: Upload): readonly string[] {
   if (errors.length > 0 && !force) throw invalid([...errors, 'If you are sure, pass --force (in the API, force=true).'])
   return errors
 }

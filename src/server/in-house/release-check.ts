@@ -5,7 +5,6 @@ import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { ModuleTree } from '../upstream/module-upstream.ts'
 import type { FileProblem, ProviderRelease } from './releases.ts'
 
-/** What a provider release must meet. */
 export interface ReleaseRules {
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly SigningKey[] | undefined
@@ -23,9 +22,9 @@ export async function checkProviderRelease(release: ProviderRelease, rules: Rele
     problems.push({ path, level: 'rejected', text: `is damaged: ${damage}`, remedy: 'Copy or pack it again.' })
   }
   if (first === undefined || sums === undefined) return problems
-  const fault = signature && (await findSignatureFault(release, rules))
-  if (fault !== undefined) {
-    const text = `has an invalid signature: ${fault}`
+  const problem = signature && (await findSignatureFault(release, rules))
+  if (problem !== undefined) {
+    const text = `has an invalid signature: ${problem}`
     const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
     problems.push({ path: first.filename, level: 'rejected', text, remedy })
   }
@@ -60,7 +59,7 @@ export async function findSignatureFault(
   }
 }
 
-/** The links of a module that lead nowhere, or out of it. */
+/** Finds the symbolic links that dangle or point outside the module. */
 export function checkModuleTree(path: string, { notes }: ModuleTree): FileProblem[] {
   const remedy = 'Replace the link with a copy.'
   return notes.map((note) => ({ path, level: 'partial', text: `is incomplete: ${note}`, remedy }))

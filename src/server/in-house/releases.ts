@@ -31,7 +31,10 @@ export interface ProviderRelease {
   readonly packages: readonly ProviderPackage[]
   readonly sums: Buffer | undefined
   readonly signature: Buffer | undefined
-  /** Why it has no packages, if the mirror is denied access. It stays listed, or clients would install an older version. */
+  /**
+   * The error if the mirror is denied access, so that it has no packages. The version stays listed, or clients would
+   * install an older version.
+   */
   readonly denied?: Error
 }
 
@@ -42,9 +45,9 @@ export interface ModuleRelease {
   readonly publishedAt: number
   /** False while it is being copied, or if it is damaged. */
   readonly isComplete: boolean
-  /** Of its files or its archive, in bytes. Missing if only another request could tell. */
+  /** The size of its files or its archive, in bytes. Missing if finding it would take another request. */
   readonly size?: number | undefined
-  /** As in `ProviderRelease`. It is then not complete. */
+  /** The error if the mirror is denied access. `isComplete` is then false, but the version stays listed. */
   readonly denied?: Error | undefined
   /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
   open(signal: AbortSignal): Promise<ModuleTree>
@@ -68,13 +71,13 @@ export interface ReleaseStore extends ReleaseSource {
 export interface RemovalScope {
   /** Files that were added later stay. Milliseconds since 1970; infinite for an operator's command. */
   readonly before: number
-  /** Of its archives, including those that `find` returned before an interrupted removal. */
+  /** The digests of its archives, including those that `find` returned before an interrupted removal. */
   readonly digests: readonly Sha256[]
 }
 
-/** Deletes the files of versions from a store. Removing can be repeated. Methods throw `MirrorError` or system errors. */
+/** Deletes the files of versions from a store. Removal is idempotent. Methods throw `MirrorError` or system errors. */
 export interface ReleaseRemover {
-  /** `places` are descriptions for people. */
+  /** `places` are human-readable locations. */
   find(item: ItemVersion): Promise<{ places: string[]; digests: Sha256[] }>
   remove(item: ItemVersion, scope: RemovalScope): Promise<Removal>
 }
@@ -84,8 +87,10 @@ export interface FileProblem {
   /** Relative to the origin's directory. */
   readonly path: string
   /**
-   * `rejected`: the file is not served. `partial`: its version is served without some part. `unusable`: it is served, but fails
-   * in clients. `advice`: all is served.
+   * - `rejected`: the file is not served.
+   * - `partial`: its version is served with a part missing.
+   * - `unusable`: it is served, but fails in clients.
+   * - `advice`: everything is served.
    */
   readonly level: 'rejected' | 'partial' | 'unusable' | 'advice'
   /** Continues a sentence that begins with the path. */

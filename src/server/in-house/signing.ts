@@ -8,12 +8,12 @@ import { expiryOf } from '../../terraform/verify/signature.ts'
 
 const KEY_FILE = 'signing-key.asc'
 /** A new key is backdated, because clients whose clock is behind would reject it. */
-const BACKDATE_MS = 86_400_000
+const KEY_BACKDATE_MS = 86_400_000
 /** How far the signature of a release is backdated, for the same reason. */
 export const CLOCK_SKEW_MS = 3_600_000
 
 /**
- * Reads the first private key that can sign, or else one that could until it expired or was revoked. `key` names the setting.
+ * Reads the first private key that can sign, or else a key that has expired or was revoked. `key` names the setting.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
@@ -36,7 +36,7 @@ export async function readSigningKeyFile(file: string, key: string): Promise<Pri
 }
 
 /**
- * When the last part of a key that can sign expires, in milliseconds since 1970. Infinity for never, and 0 if it is revoked.
+ * When the last signing key or subkey expires, in milliseconds since 1970. Infinity for never, and 0 if it is revoked.
  * @throws Error if the key was never able to sign
  */
 export async function signsUntil(key: PrivateKey): Promise<number> {
@@ -57,7 +57,10 @@ export async function signsUntil(key: PrivateKey): Promise<number> {
   return Math.max(...ends)
 }
 
-/** The mirror's own key in `stateDir`. It is created if it is missing. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
+/**
+ * The mirror's own key, in `stateDir`.
+ * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
+ */
 export async function openOwnKey(stateDir: string): Promise<PrivateKey> {
   const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key that signs in-house providers is' })
   const armored = (await directory.read(KEY_FILE)) ?? (await createKey()).armor()
@@ -73,15 +76,15 @@ export async function createKey(): Promise<PrivateKey> {
     rsaBits: 3072,
     userIDs: { name: 'Terramirror' },
     subkeys: [],
-    date: new Date(Date.now() - BACKDATE_MS),
+    date: new Date(Date.now() - KEY_BACKDATE_MS),
     format: 'object',
   })
   return privateKey
 }
 
 /**
- * Writes a SHA256SUMS from digests by file name, and signs it as close to `atMs` as the key allows. Equal input gives equal
- * bytes, so that restarts and other replicas do not change a release.
+ * Creates a SHA256SUMS from digests by file name, and signs it with a date as close to `atMs` as the key allows. The
+ * output is deterministic, so that restarts and other replicas do not change a release.
  */
 export async function signChecksums(
   digests: ReadonlyMap<string, string>,

@@ -9,7 +9,6 @@ import { type Directory, foldCase } from './directory.ts'
 const MAX_DEPTH = 6
 const SERVABLE = /\.(?:zip|tar\.gz|tgz|tf|tofu)$/i
 
-/** Whose files a directory has. */
 export interface Survey {
   readonly hostname: Hostname
   /** All origins with this directory. Their providers are not misplaced. */
@@ -17,7 +16,7 @@ export interface Survey {
   readonly signal: AbortSignal
 }
 
-/** All providers and modules that have a readable directory. Reports archives and configurations that are anywhere else. */
+/** Finds all providers and modules with a readable directory. Reports misplaced archives and configuration files. */
 export async function surveyDirectory(
   directory: Directory,
   { hostname, hosts, signal }: Survey,

@@ -12,25 +12,25 @@ import { comparePrecedence, type Version } from '../../terraform/protocol/versio
 import { sha256 } from '../cache/stored-record.ts'
 import type { ReleaseStore, ReportProblem } from './releases.ts'
 
-/** The record of an unpublished version. It is written before anything is deleted, so that a crash cannot bring the version back. */
+/** The record of an unpublished version. It is written before any deletion, so a crash cannot restore the version. */
 export const Tombstone = z.object({
-  /** As `tombstoneName` writes it. */
+  /** The result of `formatTombstoneName`. */
   item: z.string().refine((name) => findItem(name) !== undefined),
   /** Milliseconds since 1970. */
   unpublishedAt: z.number(),
-  /** Of the version's archives, which must still be found after their records are gone. */
+  /** The digests of the version's archives, which must still be found after their records are gone. */
   digests: z.array(sha256),
 })
 export type Tombstone = z.infer<typeof Tombstone>
 
-/** Where the tombstones of one origin are kept. Writing is atomic and durable. Methods throw `MirrorError` or system errors. */
+/** Stores one origin's tombstones, atomically and durably. Methods throw `MirrorError` or system errors. */
 export interface TombstoneStore {
   list(): Promise<Tombstone[]>
   put(tombstone: Tombstone): Promise<void>
   delete(tombstone: Tombstone): Promise<void>
 }
 
-/** The unpublished versions of one origin, in memory. Methods throw as their store. */
+/** The unpublished versions of one origin, in memory. Methods throw the same errors as the store. */
 export class Tombstones {
   readonly #store: TombstoneStore
   /** So that an older list never replaces a newer one. */
@@ -41,7 +41,7 @@ export class Tombstones {
     this.#store = store
   }
 
-  /** By `Tombstone.item`, as of the last `load`. */
+  /** Keyed by `item`, as of the last `load`. */
   async recent(): Promise<ReadonlyMap<string, Tombstone>> {
     return this.#known ?? (await this.load())
   }
@@ -64,7 +64,10 @@ export class Tombstones {
     await this.load()
   }
 
-  /** Constraints treat `1.2.0` and `1.2.0+2` alike, so neither may follow the other. @throws MirrorError `VERSION_EXISTS` */
+  /**
+   * Constraints treat `1.2.0` and `1.2.0+2` as equal, so unpublishing either reserves both.
+   * @throws MirrorError `VERSION_EXISTS`
+   */
   async assertUnused(item: ItemVersion): Promise<void> {
     const address = formatItemAddress(item)
     for (const { item: name, unpublishedAt } of (await this.load()).values()) {
@@ -77,7 +80,7 @@ export class Tombstones {
   }
 }
 
-/** Writes to `store`, and also keeps what `earlier` has reserved. */
+/** Lists and deletes in both stores, but adds tombstones only to `store`. */
 export function withEarlier(store: TombstoneStore, earlier: TombstoneStore): TombstoneStore {
   return {
     list: async () => (await Promise.all([earlier.list(), store.list()])).flat(),
@@ -111,7 +114,10 @@ export function tombstoneName(item: ItemVersion): string {
   return `${formatItemAddress(item).toLowerCase()} ${item.version}`
 }
 
-/** The inverse of `tombstoneName`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+/**
+ * The inverse of `formatTombstoneName`.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
+ */
 export function parseTombstoneName(name: string): ItemVersion {
   const [address = '', version = ''] = name.split(' ')
   const item = parseFullAddress(address)

@@ -10,7 +10,7 @@ import { readTexts } from '../operations/catalog/module-docs.ts'
 import type { PublishedPage } from '../operations/published.ts'
 import type { InHouseOrigins } from './origins.ts'
 
-/** A page ends early after the first time, and its last row may take the second. Commands wait a minute. */
+/** A page ends early after `PAGE_MS`, and its last row may take another `ROW_MS`. Commands wait a minute. */
 const PAGE_MS = 20_000
 const ROW_MS = 25_000
 

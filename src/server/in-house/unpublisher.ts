@@ -9,7 +9,7 @@ import type { CachedCopies } from '../operations/maintenance/cached-copies.ts'
 import type { InHouseOrigin } from './origin.ts'
 import { parseTombstoneName, type Tombstone, tombstoneName } from './tombstones.ts'
 
-/** The other replicas, and their cache in the bucket. */
+/** Removes a version from the other replicas, and from their cache in the bucket. */
 export interface FleetCopies {
   findDigests(item: ItemVersion): Promise<Sha256[]>
   remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal>
@@ -35,16 +35,16 @@ interface Target {
 }
 
 /**
- * Unpublishes versions. The tombstone comes first, and every later step can be repeated. So the same steps finish the work
- * after a crash, on the other replicas, and on another mirror with the same directory.
- * Methods throw MirrorError `STORAGE_*` and `BUCKET_*`, and system errors of an origin's directory.
+ * Unpublishes versions. The tombstone is written first, and every later step is idempotent. So the same steps finish
+ * the work after a crash, on other replicas, and on another mirror with the same directory. Methods throw MirrorError
+ * `STORAGE_*` and `BUCKET_*`, and system errors of an origin's directory.
  */
 export class Unpublisher {
   readonly #parts: UnpublisherParts
   readonly #serial = new SerialByKey()
-  /** The time of each tombstone that this process has carried out, by its name. */
+  /** The time of each tombstone that this process has applied, by name. */
   readonly #done = new Map<string, number>()
-  /** The archives whose records `#stopServing` has deleted. A tombstone names only those that its writer knew. */
+  /** The archives whose records `#stopServing` has deleted. A tombstone lists only the archives its writer knew. */
   readonly #released = new Map<string, Sha256[]>()
 
   constructor(parts: UnpublisherParts) {
@@ -65,7 +65,10 @@ export class Unpublisher {
     }
   }
 
-  /** With `forget`, the version number is free again if nothing remains. @throws MirrorError as `preview` */
+  /**
+   * With `forget`, the version number is free again if nothing remains.
+   * @throws also MirrorError `ITEM_NOT_FOUND`, `REQUEST_INVALID`
+   */
   unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
     const { fleet, announcing, now } = this.#parts
     return this.#serial.run('', async () => {
@@ -76,10 +79,10 @@ export class Unpublisher {
         await announcing(tombstone.item, () => target.origin.tombstones.put(tombstone))
         marked.push([target, tombstone])
       }
-      // Origins with one directory share their archives, so none can go before all records are gone.
+      // Origins with the same directory share archives, so all records must be deleted before any archive.
       const steps: Removal[] = []
       for (const [target] of marked) steps.push(await this.#stopServing(target))
-      for (const [target, tombstone] of marked) steps.push(await this.#carryOut(target, tombstone, Infinity))
+      for (const [target, tombstone] of marked) steps.push(await this.#applyTombstone(target, tombstone, Infinity))
       const { removed, remaining } = combine(steps)
       const isForgotten = forget && remaining.length === 0
       for (const [target, tombstone] of isForgotten ? marked : []) {
@@ -91,7 +94,7 @@ export class Unpublisher {
     })
   }
 
-  /** Reads the tombstones of an origin, and takes their versions out of this mirror's cache. `finish` deletes the files. */
+  /** Reads an origin's tombstones, and removes their versions from this mirror's cache. `finish` deletes the files. */
   async follow(hostname: Hostname): Promise<void> {
     const origin = this.#parts.origins().get(hostname)
     if (origin === undefined) return
@@ -100,13 +103,13 @@ export class Unpublisher {
     }
   }
 
-  /** Carries out new tombstones, and those whose version got into the cache again, as by a download that was already running. */
+  /** Applies new tombstones, and tombstones whose version was cached again, for example by a running download. */
   async finish(hostname: Hostname): Promise<void> {
     const { origins, cache, log } = this.#parts
     const origin = origins().get(hostname)
     const known = await origin?.tombstones.recent()
     if (origin === undefined || !known?.size) return
-    const cached = new Set(cache.namesAt(hostname).map(versionName))
+    const cached = new Set(cache.namesAt(hostname).map(toTombstoneName))
     const isDue = (tombstone: Tombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
     if (![...known.values()].some(isDue)) return
     // An operator may have freed a number meanwhile.
@@ -116,7 +119,7 @@ export class Unpublisher {
         if (tombstone === undefined || !isDue(tombstone)) return
         const target = { item: parseTombstoneName(name), origin }
         // Files that someone has copied in since are not served, but deleting them is for the operator to decide.
-        const { removed, remaining } = await this.#carryOut(target, tombstone, tombstone.unpublishedAt)
+        const { removed, remaining } = await this.#applyTombstone(target, tombstone, tombstone.unpublishedAt)
         if (removed.length > 0) log.info({ item: name, removed }, 'deleted copies of an unpublished version')
         if (remaining.length > 0) log.warn({ item: name, remaining }, 'copies of an unpublished version remain')
       })
@@ -136,7 +139,7 @@ export class Unpublisher {
     return { removed: names.map((each) => `${each} in the cache`), remaining: [] }
   }
 
-  async #carryOut(target: Target, tombstone: Tombstone, before: number): Promise<Removal> {
+  async #applyTombstone(target: Target, tombstone: Tombstone, before: number): Promise<Removal> {
     const { cache, fleet } = this.#parts
     const { item, origin } = target
     const steps = [await this.#stopServing(target)]
@@ -189,14 +192,14 @@ export class Unpublisher {
       tombstone,
       places: files.flatMap(({ places }) => places),
       isInDirectory: Boolean(files[0]?.places.length),
-      cached: cache.namesAt(item.address.hostname).filter((each) => versionName(each) === name),
+      cached: cache.namesAt(item.address.hostname).filter((each) => toTombstoneName(each) === name),
       digests: [...new Set(digests)],
     }
   }
 }
 
-/** `tombstoneName` for the name of a cached item. */
-function versionName(name: string): string {
+/** Converts the name of a cached item to the name of its tombstone. */
+function toTombstoneName(name: string): string {
   const [address = '', version] = name.split(' ')
   return `${address.toLowerCase()} ${version}`
 }

@@ -11,7 +11,7 @@ import { type FleetCopies, Unpublisher, type UnpublisherParts } from './unpublis
 
 const TOPIC = 'unpublished'
 const PAUSE_MS = 5_000
-/** How long a mirror that starts waits for the tombstones, before it serves what it has cached. */
+/** How long a starting mirror waits for the tombstones, before it serves its cache. */
 const START_WAIT_MS = 3_000
 
 export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'announcing'> {
@@ -37,7 +37,7 @@ export function createUnpublishing(parts: UnpublishingParts) {
   const follow = async (host: Hostname): Promise<void> => {
     dueAt.delete(host)
     await unpublisher.follow(host)
-    // In a fleet, the change feed says when there is something new.
+    // In a fleet, the change feed reports new tombstones.
     dueAt.set(host, performance.now() + (fleet?.store.scanEveryMs ?? 0))
   }
   const forEachOrigin = async (work: (host: Hostname) => Promise<void>): Promise<void> => {

@@ -20,8 +20,8 @@ import { digestsOfVersion } from './provider-files.ts'
 import type { ProviderPackage, ProviderRelease, ReleaseSource } from './releases.ts'
 import { signChecksums } from './signing.ts'
 
-/*
- * An in-house origin as the cache sees every origin. Records and exports need URLs, so files are named
+/**
+ * Makes an in-house origin look like any other origin to the cache. Records and exports need URLs, so files are named
  * `https://HOST/ADDRESS/FILE`. These URLs are never requested.
  */
 
@@ -31,7 +31,7 @@ export interface UpstreamParts {
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly SigningKey[] | undefined
   readonly signingKey: () => Promise<PrivateKey>
-  /** As `OriginKeys.assertUsable`. */
+  /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider published at this time */
   readonly assertKeysUsable: (publishedAt: number) => void
   /** How long before its publication a release without `signedAt` is signed. */
   readonly backdateMs: number
@@ -43,7 +43,7 @@ export interface UpstreamParts {
 export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
   const { hostname, source, keys, maxArchiveBytes } = parts
   const list = async (address: ProviderAddress, signal: AbortSignal): Promise<ProviderRelease[]> =>
-    (await reading(hostname, source.providers(address), signal)).filter(
+    (await withUpstreamErrors(hostname, source.providers(address), signal)).filter(
       ({ packages, sums, signature, denied }) =>
         denied || (packages.length > 0 && (keys === undefined || (sums && signature))),
     )
@@ -62,8 +62,8 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
     details: async (address, version, { signal }) => describe(await find(address, version, signal)),
     async release(query, { signal }) {
       const release = await find(query.address, query.spelling, signal)
-      if (release.denied) throw unreadable(hostname, release.denied)
-      return await reading(hostname, claimRelease(release, query, parts), signal)
+      if (release.denied) throw toUpstreamError(hostname, release.denied)
+      return await withUpstreamErrors(hostname, buildReleaseMetadata(release, query, parts), signal)
     },
     async openArchive({ archiveUrl }, { signal }) {
       const url = new URL(archiveUrl)
@@ -75,12 +75,12 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
         throw new MirrorError('UPSTREAM_STATUS', `${filename} is no longer among the files of ${hostname}`, fields)
       }
       if (found.size > maxArchiveBytes) throw tooLarge(url, maxArchiveBytes)
-      const reason = await reading(hostname, Promise.resolve(found.findDamage?.()), signal)
+      const reason = await withUpstreamErrors(hostname, Promise.resolve(found.findDamage?.()), signal)
       if (reason !== undefined) {
         const message = `${filename} of ${hostname} is damaged: ${reason}; wait until the copy has finished, or copy it again`
         throw new MirrorError('UPSTREAM_INVALID', message, { host: hostname, upstreamUrl: archiveUrl, reason })
       }
-      return { size: found.size, [Symbol.asyncIterator]: () => piecesOf(found, hostname) }
+      return { size: found.size, [Symbol.asyncIterator]: () => readChunks(found, hostname) }
     },
   }
 }
@@ -88,7 +88,9 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
 export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
   const { hostname, source } = parts
   const list = async (address: ModuleAddress, signal: AbortSignal) =>
-    (await reading(hostname, source.modules(address), signal)).filter(({ isComplete, denied }) => isComplete || denied)
+    (await withUpstreamErrors(hostname, source.modules(address), signal)).filter(
+      ({ isComplete, denied }) => isComplete || denied,
+    )
   const find = async (address: ModuleAddress, version: string, signal: AbortSignal) =>
     (await list(address, signal)).find((each) => each.version === version) ??
     noVersion(formatModuleAddress(address), version)
@@ -108,14 +110,14 @@ export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
     async open({ source: { url } }, { signal }) {
       const [, path = '', version = ''] = /^(.*)\/(.*)$/.exec(url.pathname) ?? []
       const release = await find(parseModuleAddressText(hostname + path), version, signal)
-      if (release.denied) throw unreadable(hostname, release.denied)
-      return await release.open(signal).catch((error: unknown) => Promise.reject(unreadable(hostname, error)))
+      if (release.denied) throw toUpstreamError(hostname, release.denied)
+      return await release.open(signal).catch((error: unknown) => Promise.reject(toUpstreamError(hostname, error)))
     },
     currentCommit: async () => undefined,
   }
 }
 
-async function claimRelease(
+async function buildReleaseMetadata(
   release: ProviderRelease,
   query: ReleaseQuery,
   parts: UpstreamParts,
@@ -127,8 +129,8 @@ async function claimRelease(
   const signatureUrl = `${sumsUrl}.sig`
   const protocols = [...release.protocols]
   const others = extend || platforms.length === 0 ? release.packages.map(({ platform }) => platform) : []
-  const asked = new Map([...platforms, ...others].map((platform) => [formatPlatform(platform), platform]))
-  const claims = [...asked].map(async ([name, platform]): Promise<PlatformClaim> => {
+  const requested = new Map([...platforms, ...others].map((platform) => [formatPlatform(platform), platform]))
+  const entries = [...requested].map(async ([name, platform]): Promise<PlatformClaim> => {
     const found = release.packages.find((each) => formatPlatform(each.platform) === name)
     if (found === undefined) return { kind: 'absent', platform, upstreamUrl: urlOf('') }
     const { filename } = found
@@ -140,10 +142,13 @@ async function claimRelease(
     const proof = { shasum, signingKeys: keys, checksums: 0, statedHashes: [] }
     return { kind: 'published', platform, filename, archiveUrl, protocols, ...proof, document, documentUrl: archiveUrl }
   })
-  return { platforms: await Promise.all(claims), checksums: [{ sumsUrl, signatureUrl, sums, signature }] }
+  return { platforms: await Promise.all(entries), checksums: [{ sumsUrl, signatureUrl, sums, signature }] }
 }
 
-/** The publisher's files, or else the mirror's. These are regenerated, because clients read only the plainest form. */
+/**
+ * Returns the publisher's signed SHA256SUMS. If the mirror signs, it regenerates the file, because clients read only
+ * the plainest form.
+ */
 async function signedChecksums(release: ProviderRelease, parts: UpstreamParts) {
   const { keys, signingKey, backdateMs } = parts
   const { version, publishedAt, signedAt = publishedAt - backdateMs, packages, sums: given, signature } = release
@@ -154,11 +159,11 @@ async function signedChecksums(release: ProviderRelease, parts: UpstreamParts) {
   return await signChecksums(digests, await signingKey(), signedAt)
 }
 
-async function* piecesOf({ read }: ProviderPackage, hostname: Hostname): AsyncGenerator<ArchivePiece> {
+async function* readChunks({ read }: ProviderPackage, hostname: Hostname): AsyncGenerator<ArchivePiece> {
   try {
     for await (const bytes of read()) yield { kind: 'bytes', bytes }
   } catch (error) {
-    throw unreadable(hostname, error)
+    throw toUpstreamError(hostname, error)
   }
 }
 
@@ -167,17 +172,17 @@ function describe({ version, publishedAt }: { version: string; publishedAt: numb
 }
 
 /** A network file system may hang, so the wait ends with `signal`. */
-async function reading<T>(host: Hostname, work: Promise<T>, signal: AbortSignal): Promise<T> {
+async function withUpstreamErrors<T>(host: Hostname, work: Promise<T>, signal: AbortSignal): Promise<T> {
   try {
     return await untilAborted(work, signal)
   } catch (error) {
-    if (!signal.aborted || isMirrorError(error)) throw unreadable(host, error)
+    if (!signal.aborted || isMirrorError(error)) throw toUpstreamError(host, error)
     throw new MirrorError('UPSTREAM_TIMEOUT', `the files of ${host} could not be read in time`, { host }, error)
   }
 }
 
 /** A directory that is not mounted is an outage, not an absence. */
-function unreadable(host: Hostname, error: unknown): unknown {
+function toUpstreamError(host: Hostname, error: unknown): unknown {
   if (!(error instanceof Error) || !('syscall' in error)) return error
   const message = `the directory of ${host} cannot be read (${errnoOf(error)}); run terramirror doctor`
   return new MirrorError('UPSTREAM_UNREACHABLE', message, { host, upstreamUrl: `https://${host}/` }, error)

@@ -47,13 +47,14 @@ export interface RunningOperations extends Operations {
   /** The caller closes it when no more requests are served. */
   readonly wanted: Wanted
   /**
-   * Finishes replacements that a crash interrupted, and drops versions that were unpublished meanwhile. Call it before anything
-   * is served. @throws MirrorError `STORAGE_FAILED`
+   * Finishes replacements that a crash interrupted, and drops versions that were unpublished meanwhile. Call it before
+   * serving anything.
+   * @throws MirrorError `STORAGE_FAILED`
    */
   recover(): Promise<void>
   /**
-   * Resumes the jobs of the previous process, and starts to verify at regular intervals. Resolves when `jobs` knows those jobs.
-   * Call it when clients are served. Never rejects.
+   * Resumes the previous process's jobs, and schedules verification. Resolves when `jobs` has loaded those jobs. Call
+   * it once the mirror serves clients. Never rejects.
    */
   resume(): Promise<void>
   hasJobs(): boolean
@@ -73,7 +74,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const policyReview = createPolicyReview(mirror)
   const restoration = new Restoration(parts)
   const wanted = openWanted(mirror)
-  const stock = new Stock(parts)
+  const listing = new Stock(parts)
   const pinSets = new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
   const warm = createWarm(mirror, policyReview, pinSets)
   const localRefresh = new Refresh(parts)
@@ -113,10 +114,12 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       plan: (request, signal) => warm.plan(request, signal),
       start: ({ dryRun: _, ...request }) => jobs.start(warm.kind, request),
     },
-    verify: { start: async (request) => jobs.start(verify, { ...request, prefix: await readPrefix(mirror, request) }) },
+    verify: {
+      start: async (request) => jobs.start(verify, { ...request, prefix: await resolvePrefix(mirror, request) }),
+    },
     stock: {
-      listPackages: (...query) => stock.list('provider', ...query),
-      listModules: (...query) => stock.list('module', ...query),
+      listPackages: (...query) => listing.list('provider', ...query),
+      listModules: (...query) => listing.list('module', ...query),
     },
     async withPublished(page, { details, ...query }) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
@@ -176,8 +179,8 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   }
 }
 
-/** The full form of a prefix. One that matches nothing in the inventory stays, because the job reads the records. */
-async function readPrefix({ inventory, git }: Mirror, { prefix }: { readonly prefix: string }): Promise<string> {
+/** Expands a prefix. If nothing in the inventory matches, the prefix is kept, because the job reads the records. */
+async function resolvePrefix({ inventory, git }: Mirror, { prefix }: { readonly prefix: string }): Promise<string> {
   if (prefix === '') return prefix
   await settledWithin(inventory.whenComplete(), LIST_WAIT_MS)
   const names = [...inventory.all(), ...((await git?.operations.all()) ?? [])].map(({ name }) => name)

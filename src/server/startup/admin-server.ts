@@ -33,7 +33,10 @@ type App = Pick<Hono<AdminEnv>, 'fetch'>
 export interface AdminServer {
   /** Where commands on this machine reach it; ends with `/`. `unix:PATH` for a socket. */
   readonly url: string
-  /** Returns the function that applies the tokens of a configuration. @throws MirrorError as `openAdminToken` */
+  /**
+   * Returns the function that applies the tokens of a configuration.
+   * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   prepare(config: Exclude<AdminConfig, 'off'>): Promise<() => void>
   /** Ends event streams, gives running responses up to `graceMs`, then closes all connections. Safe to call twice. */
   close(graceMs: number): Promise<void>
@@ -66,7 +69,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
     const signIn = { browserLogin: () => access.browserLogin, sessionKeys: fleet?.sessionKeys }
     return createConsoleApp({ ...parts, ...signIn, operations, catalog, defaultOrigin })
   })
-  // They are separate apps, so a session of the console never opens the API.
+  // They are separate apps, so a console session never grants access to the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)
   const pages = createRequestListener<AdminEnv>(consoleApp, {
     account: accountForAdmin(parts),

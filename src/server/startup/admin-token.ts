@@ -6,8 +6,8 @@ import { AtomicFolder } from '../../base/files/atomic-folder.ts'
 export const ADMIN_TOKEN_FILE = 'admin-token'
 
 /**
- * The main token of the admin API: the configured one, else the one in `stateDir/admin-token` (mode 0600), where commands of the
- * same user find it. If the file is missing, a new token is written. The directory must exist.
+ * Returns the admin API's main token: the configured token, or else the token in `stateDir/admin-token` (mode 0600),
+ * where commands of the same user find it. A missing file is created, but the directory must exist.
  * @throws MirrorError `CONFIGURATION` if the file contains no token; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openAdminToken(

@@ -14,7 +14,7 @@ import type { ServerOptions } from './server-options.ts'
 import { readTrustedKeys } from './signed-export.ts'
 import { createUseCases, type UseCases } from './use-cases.ts'
 
-/** Everything of a mirror except its listeners and the operations of the admin API. Disposing of it ends all running work. */
+/** All components of a mirror except its listeners and admin operations. Disposing of it ends all running work. */
 export type Mirror = Awaited<ReturnType<typeof assembleMirror>>
 
 /**
@@ -24,14 +24,15 @@ export type Mirror = Awaited<ReturnType<typeof assembleMirror>>
 export async function assembleMirror(options: ServerOptions) {
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
-  const foundation = await openFoundation(options, controller.signal, opened)
-  const { config, sharedStore, inHouse, inventory, usage, itemRecords, shutdown } = foundation
-  const useCases = await createUseCases(foundation, (...list) => access.observeList(...list))
-  const access: ConfiguredAccess = new ConfiguredAccess(foundation, useCases)
-  const git = Object.keys(config.git).length === 0 ? undefined : createRepositories(foundation, access, useCases.fleet)
-  const parts = { ...foundation, ...useCases }
+  const infrastructure = await openFoundation(options, controller.signal, opened)
+  const { config, sharedStore, inHouse, inventory, usage, itemRecords, shutdown } = infrastructure
+  const useCases = await createUseCases(infrastructure, (...list) => access.observeList(...list))
+  const access: ConfiguredAccess = new ConfiguredAccess(infrastructure, useCases)
+  const git =
+    Object.keys(config.git).length === 0 ? undefined : createRepositories(infrastructure, access, useCases.fleet)
+  const parts = { ...infrastructure, ...useCases }
   const prefetch = await startPrefetch(parts, access)
-  const installer = openInstallerLazily(foundation, opened)
+  const installer = openInstallerLazily(infrastructure, opened)
   const resources = opened.move()
 
   async function closeCache(): Promise<void> {
@@ -50,12 +51,12 @@ export async function assembleMirror(options: ServerOptions) {
     catalog: createCatalog(parts, git?.operations),
     listContents: (signal: AbortSignal) => listContents(parts, git?.operations, signal),
     /**
-     * Does everything for a configuration that can fail, and returns the function that applies it.
+     * Runs every step of loading a configuration that can fail, and returns the function that applies it.
      * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
      */
     async prepare(next: Config): Promise<() => void> {
       if (next.trustedExportKeys !== undefined) await readTrustedKeys(next.trustedExportKeys)
-      const steps = [await foundation.prepareOrigins(next), await access.prepare(next)]
+      const steps = [await infrastructure.prepareOrigins(next), await access.prepare(next)]
       return () => {
         for (const step of steps) step()
       }
@@ -65,9 +66,9 @@ export async function assembleMirror(options: ServerOptions) {
       await Promise.all([usage.load(), inventory.start(itemRecords, shutdown)])
       if (shutdown.aborted) return
       usage.retain(findNeededUses(inventory))
-      await foundation.derived
-        .retain((original) => config.archives.uncompressed && foundation.holds.isUsed(original))
-        .catch((err) => foundation.log.warn({ err }, 'could not delete unused uncompressed copies'))
+      await infrastructure.derived
+        .retain((original) => config.archives.uncompressed && infrastructure.holds.isUsed(original))
+        .catch((err) => infrastructure.log.warn({ err }, 'could not delete unused uncompressed copies'))
     },
     async [Symbol.asyncDispose](): Promise<void> {
       await using _resources = resources
@@ -103,11 +104,11 @@ async function listContents(
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
 function createCatalog(parts: Foundation & UseCases, repositories: RepositoryOperations | undefined): Catalog {
   const { blobs, pins, cachedModules, calls, sources, inHouse, kinds, fleet, now } = parts
-  const stock = fleet?.stock ?? new Stock(parts)
+  const listing = fleet?.stock ?? new Stock(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
     contents: (signal) => listContents(parts, repositories, signal),
-    list: (kind, query, signal) => stock.list(kind, query, signal),
+    list: (kind, query, signal) => listing.list(kind, query, signal),
     useOf: (name) => usage.of(name),
     isPinned: (name) => pins.isPinned(name),
     releaseTags: async (address) => (await repositories?.releaseTags(address)) ?? new Map(),

@@ -7,7 +7,7 @@ import type { Purge } from '../operations/maintenance/purge.ts'
 import { NO_REPOSITORIES } from '../operations/repositories/repository-operations.ts'
 import type { Mirror } from './assemble-mirror.ts'
 
-/** How long a cleanup waits for the inventory and the uses after a start. */
+/** How long a cleanup waits for the inventory and usage data to load after startup. */
 const LOAD_MS = 120_000
 
 /** Creates the cleanup of the data directory, or in a fleet of the bucket and all replicas. */
@@ -46,6 +46,6 @@ async function listStored({ inventory, usage, fleet, git }: Mirror, signal: Abor
     ...(shared?.items ?? []),
     ...copies.map(({ name, bytes, changedAt }) => ({ name, size: bytes, cachedAt: changedAt })),
   ]
-  // Where the bucket has an item too, its entry counts.
+  // If the bucket has an item too, the bucket's entry wins.
   return [...new Map(all.map((item) => [item.name, item])).values()].sort((a, b) => (a.name < b.name ? -1 : 1))
 }

@@ -8,7 +8,7 @@ import { formatClientConfiguration } from '../../terraform/protocol/client-confi
 import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
 import { MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
 
-/** Both git files take the place of the system's. Of two rules for one prefix, git uses the first, so this comes last. */
+/** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
 
 /**

@@ -24,15 +24,15 @@ import { showsOrigin } from '../policy/visible-origin.ts'
 import type { Fleet } from './fleet.ts'
 import type { Foundation } from './foundation.ts'
 
-/** A view whose filter can also say why it hides something. */
+/** A view whose filter can also explain why it hides an item. */
 export interface PolicyView extends View {
   readonly filter?: PolicyFilter
 }
 
-/** The view of each named policy, and under `undefined` that of callers without one. */
+/** The view of each named policy. The key `undefined` has the view of callers without a named policy. */
 type Views = ReadonlyMap<string | undefined, PolicyView>
 
-/** How callers are identified, by one state of the configuration. */
+/** How callers are identified under one version of the configuration. */
 interface Callers {
   readonly gate: Gate
   readonly identities?: Identities | undefined
@@ -40,37 +40,37 @@ interface Callers {
   readonly sessionKeys?: readonly string[]
 }
 
-/** Who may send requests and what they see, by the current configuration. What is learned about versions outlives a reload. */
+/** Authentication and policies, according to the current configuration. Version dates survive a reload. */
 export class ConfiguredAccess {
-  /** Of the catalog and the manual. The console has its own. */
+  /** The sessions of the catalog and the manual. The console has its own. */
   readonly sessions: Sessions
-  readonly #foundation: Foundation
+  readonly #infrastructure: Foundation
   readonly #fleet: Fleet | undefined
   /** For times that one replica writes and another one reads. */
-  readonly #commonNow: () => number
+  readonly #sharedNow: () => number
   readonly #history: VersionHistory
-  readonly #research: VersionResearch
-  readonly #report: ObjectionReport
+  readonly #releaseDates: VersionResearch
+  readonly #violations: ObjectionReport
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
   #login: LoginOffer | undefined
   #callers: Callers | undefined
-  #countsAge = false
+  #hasMinimumAge = false
   #generation = 0
   #issuers: Issuers | undefined
 
   /** Denies everyone until a configuration is applied. */
-  constructor(foundation: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
-    const { dataDirectory, sources, metrics, shutdown, log } = foundation
-    const now = fleet?.now ?? foundation.now
-    const sharedHistory = () => (this.#countsAge && fleet ? fleet : SINGLE_MIRROR).history
-    this.#foundation = foundation
+  constructor(infrastructure: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
+    const { dataDirectory, sources, metrics, shutdown, log } = infrastructure
+    const now = fleet?.now ?? infrastructure.now
+    const sharedHistory = () => (this.#hasMinimumAge && fleet ? fleet : SINGLE_MIRROR).history
+    this.#infrastructure = infrastructure
     this.#fleet = fleet
-    this.#commonNow = now
+    this.#sharedNow = now
     this.sessions = new Sessions({ keys: () => this.#callers?.sessionKeys ?? [], now })
     this.#history = new VersionHistory({ records: dataDirectory.records, fleet: sharedHistory, now, log })
-    this.#research = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
-    this.#report = new ObjectionReport({ observer: metrics.access, now, log })
+    this.#releaseDates = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
+    this.#violations = new ObjectionReport({ observer: metrics.access, now, log })
   }
 
   get gate(): Gate {
@@ -98,7 +98,7 @@ export class ConfiguredAccess {
   }
 
   /**
-   * Does everything for a configuration that can fail, and returns the function that applies it.
+   * Runs every step of loading a configuration that can fail, and returns the function that applies it.
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
   async prepare(config: Config): Promise<() => void> {
@@ -112,7 +112,7 @@ export class ConfiguredAccess {
     const callers = auth
       ? await this.#openAuth(auth, config, viewOf)
       : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
-    const countsAge = [policy, ...Object.values(policies)].some(
+    const hasMinimumAge = [policy, ...Object.values(policies)].some(
       (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
@@ -122,54 +122,60 @@ export class ConfiguredAccess {
       this.#login = login
       this.#views = views
       this.#proxies = proxies
-      this.#countsAge = countsAge
+      this.#hasMinimumAge = hasMinimumAge
     }
   }
 
-  /** Notes when versions appear, if a policy has a minimum age. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Records when versions appear, if a policy has a minimum age.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async observeList(
     address: string,
     list: OriginList,
     findBefore: () => Promise<OriginList | undefined>,
   ): Promise<void> {
-    if (!this.#countsAge) return
+    if (!this.#hasMinimumAge) return
     await this.#history.observe(address, list, await findBefore())
     // The dates of an in-house origin are those of its files, which a restore or a new checkout resets.
-    const isInHouse = this.#foundation.inHouse.has(address.slice(0, address.indexOf('/')))
+    const isInHouse = this.#infrastructure.inHouse.has(address.slice(0, address.indexOf('/')))
     if (isInHouse) await this.#history.keepFirstDates(address, list)
   }
 
-  /** From when the age of an item counts. Unless a policy has a minimum age, only a date of the registry is reliable. */
+  /** The date from which an item's age counts. Without a minimum age policy, only the registry's date is reliable. */
   async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
-    if (!this.#countsAge) return await this.#research.findPublished(id)
-    return (await this.#research.find(id, [id.version]))[0]?.releasedAt || undefined
+    if (!this.#hasMinimumAge) return await this.#releaseDates.findPublished(id)
+    return (await this.#releaseDates.find(id, [id.version]))[0]?.releasedAt || undefined
   }
 
   /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */
   async lacksReleaseDate(id: ItemVersion): Promise<boolean> {
-    const isSealed = this.#foundation.sources.isSealed(id.address.hostname)
-    return this.#countsAge && isSealed && (await this.findReleaseDate(id)) === undefined
+    const isSealed = this.#infrastructure.sources.isSealed(id.address.hostname)
+    return this.#hasMinimumAge && isSealed && (await this.findReleaseDate(id)) === undefined
   }
 
-  /** Takes a date from another mirror, unless the version has one. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Records a date from another mirror, unless the version has a date.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async noteReleaseDate(address: string, version: Version, at: number): Promise<void> {
     const history = this.#history
     if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
   }
 
-  /** What callers requested against a policy since the start, each with the last time. */
+  /** The items requested in violation of a policy since startup, each with the time of the last request. */
   listObjected(): Iterable<readonly [string, number]> {
-    return this.#report.listRequested()
+    return this.#violations.listRequested()
   }
 
   /** Waits until no origin is being queried for dates. */
   async idle(): Promise<void> {
-    await this.#research.idle()
+    await this.#releaseDates.idle()
   }
 
   #createViews(config: Config): Views {
     const generation = ++this.#generation
-    const { allowsOrigin, servesPrograms } = this.#foundation.view
+    const { allowsOrigin, servesPrograms } = this.#infrastructure.view
     const views = new Map<string | undefined, PolicyView>()
     for (const name of [undefined, ...Object.keys(config.policies)]) {
       const view = { id: `${generation}/${name ?? ''}`, allowsOrigin, servesPrograms }
@@ -179,26 +185,26 @@ export class ConfiguredAccess {
     return views
   }
 
-  /** What the policies leave of a view. An origin of which they leave nothing counts as not configured. */
+  /** Restricts a view by the policies. An origin that they deny entirely counts as not configured. */
   #narrow({ id, allowsOrigin, servesPrograms }: View, policies: readonly Policy[]): PolicyView {
     const shown = new LRUCache<string, boolean>({ max: 1_000, memoMethod: (host) => showsOrigin(policies, host) })
-    const { sources } = this.#foundation
+    const { sources } = this.#infrastructure
     const filter = new PolicyFilter(policies, {
-      research: this.#research,
-      report: this.#report,
+      research: this.#releaseDates,
+      report: this.#violations,
       sources,
-      now: this.#commonNow,
+      now: this.#sharedNow,
     })
     return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
   }
 
   async #openAuth(auth: AuthConfig, config: Config, viewOf: (name: string | undefined) => View): Promise<Callers> {
-    const { now, log } = this.#foundation
+    const { now, log } = this.#infrastructure
     const { stateDir, strictAccess: isStrict } = config
     const identities =
       auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities, isStrict)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
-    const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonNow })
+    const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
     const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
     const gate = new AuthGate({ auth, isStrict, viewOf, links, identities, findSession, now, log })
@@ -208,7 +214,7 @@ export class ConfiguredAccess {
 
   /** Only a mirror with OIDC identities loads jose. */
   async #loadIssuers(): Promise<Issuers> {
-    const { upstreams, state, now, log } = this.#foundation
+    const { upstreams, state, now, log } = this.#infrastructure
     const { Issuers } = await import('../access/issuers.ts')
     this.#issuers ??= new Issuers({ upstreams, records: state.records, fleet: this.#fleet?.issuerKeys, now, log })
     return this.#issuers

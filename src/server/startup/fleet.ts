@@ -35,9 +35,9 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { Foundation } from './foundation.ts'
 import { shareIssuerKeys } from './shared-issuer-keys.ts'
 
-/** How long a replica that stops tries to report its last uses. */
+/** How long a stopping replica tries to report its latest usage. */
 const LAST_REPORT_MS = 2_000
-/** How old the version lists may get that a sealed replica keeps for an outage of the bucket. */
+/** How often a sealed replica refreshes the version lists that it caches for a bucket outage. */
 const RENEW_LISTS_MS = 3_600_000
 const LIST_VERSIONS = 'list the versions in the bucket'
 
@@ -45,14 +45,14 @@ const LIST_VERSIONS = 'list the versions in the bucket'
 export type Fleet = ReturnType<typeof createFleet>
 
 /** Puts the shared parts together. `releases` is not called before the use cases are complete. */
-export function createFleet(store: SharedStore, foundation: Foundation, releases: () => Releases) {
-  const { config, dataDirectory, blobs, holds, pins, removal, cachedProviders, cachedModules } = foundation
-  const { sources, clientWork, metrics, shutdown, log } = foundation
+export function createFleet(store: SharedStore, infrastructure: Foundation, releases: () => Releases) {
+  const { config, dataDirectory, blobs, holds, pins, removal, cachedProviders, cachedModules } = infrastructure
+  const { sources, clientWork, metrics, shutdown, log } = infrastructure
   const releaseBlob = (digest: string): void =>
     store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
-  const remember = (item: ItemAddress): Promise<void> =>
+  const cacheList = (item: ItemAddress): Promise<void> =>
     item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
-  const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, remember(item))
+  const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, cacheList(item))
   const sharedPins = new SharedPins(store, pins)
   const parts: FleetParts = {
     store,
@@ -62,7 +62,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     holds,
     pins,
     sharedPins,
-    isUnpublished: (name) => foundation.inHouse.isUnpublished(name),
+    isUnpublished: (name) => infrastructure.inHouse.isUnpublished(name),
     removal,
     releaseBlob,
     rememberVersions,
@@ -87,9 +87,9 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     provider: shareProviders(releaseSync, { ...providerParts, archives }),
     module: shareModules(moduleSync, parts),
   }
-  const usage = new SharedUsage(store, foundation.usage)
+  const usage = new SharedUsage(store, infrastructure.usage)
   const indexCache = new IndexCache(parts, { ...kinds, repository: INDEXED_REPOSITORIES }, usage)
-  const limits = findLimits(foundation)
+  const limits = findLimits(infrastructure)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
   const replica = hostname()
@@ -145,7 +145,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
       if (limits !== undefined)
         store.repeat('apply the limits of the bucket', store.scanEveryMs, () => cleanup.runIfDue())
     },
-    /** Reports the last uses, and gives running uploads up to `ms`. */
+    /** Reports the latest usage, and gives running uploads up to `ms`. */
     drain: (ms: number) =>
       Promise.all([settledWithin(usage.flush(), LAST_REPORT_MS), settledWithin(store.waits.idle(), Math.max(0, ms))]),
   }

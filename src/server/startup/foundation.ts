@@ -14,7 +14,7 @@ import { findOriginConfig, moduleLimits, OriginUpstreams } from './origin-upstre
 import type { ServerOptions } from './server-options.ts'
 import { openCache, openStorage } from './storage.ts'
 
-/** What all use cases are built on: storage, the cache, and the ways to origins and to the bucket of a fleet. */
+/** What all use cases are built on: storage, the cache, and the connections to origins and to a fleet's bucket. */
 export type Foundation = Awaited<ReturnType<typeof openFoundation>>
 
 /** `opened` closes the result. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
@@ -92,7 +92,9 @@ async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramN
   return { terraform: await read('terraform'), tofu: await read('tofu'), terragrunt: await read('terragrunt') }
 }
 
-/** Decides for every origin where its content comes from. A sealed mirror has no `upstreams`, but may have in-house origins. */
+/**
+ * Decides where each origin's content comes from. A sealed mirror has no `upstreams`, but may have in-house origins.
+ */
 function createSources(
   config: Config,
   {

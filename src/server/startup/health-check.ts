@@ -6,25 +6,25 @@ import type { AdminAddress } from '../../config/admin-schema.ts'
 import { readOwnCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 
-const LIMIT_MS = 3000
+const TIMEOUT_MS = 3000
 
 /**
- * Asks `/healthz` of the mirror that runs with this configuration on this machine, for `HEALTHCHECK` in the image.
- * Resolves to undefined if it is healthy and answers within three seconds, else to the problem.
+ * Requests `/healthz` from the local mirror with this configuration, for the image's `HEALTHCHECK`. Returns the
+ * problem, or undefined if the mirror is healthy and responds within three seconds.
  */
 export async function findHealthProblem(config: Config): Promise<string | undefined> {
   const { host, port } = config.listen
   const address = localAddress(host)
   try {
     const listener = await locateOwnListener(config, { host, port })
-    const response = await sendHttp({ ...listener, path: '/healthz' }, { signal: AbortSignal.timeout(LIMIT_MS) })
+    const response = await sendHttp({ ...listener, path: '/healthz' }, { signal: AbortSignal.timeout(TIMEOUT_MS) })
     const { statusCode: status } = response.destroy()
     return status === 200 ? undefined : `${address} port ${port} returned status ${status}`
   } catch (error) {
     const { code, message, path } = error as NodeJS.ErrnoException
-    // Of the certificate file: the mirror was not asked yet.
+    // The certificate file is unreadable, so no request was sent.
     if (code === 'EACCES') return `cannot check: this user may not read ${path}; run this as the user of the mirror`
-    // With `clientCaFile` this is the right answer, and it comes only after our own certificate.
+    // This is expected with `clientCaFile`, and it happens only after the server has presented our own certificate.
     if (code === 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED') return undefined
     if (code === 'EPROTO') return `${address} port ${port} responds, but not with TLS`
     return `${address} port ${port} does not respond: ${code ?? message}`
@@ -32,8 +32,8 @@ export async function findHealthProblem(config: Config): Promise<string | undefi
 }
 
 /**
- * How to reach a listener of this configuration. The server must have our own certificate, or one from our own CA, for any
- * name. Rejects if the certificate file cannot be read.
+ * The options for a request to a listener of this configuration. The server must present our own certificate, or one
+ * from our own CA, for any name. Rejects if the certificate file cannot be read.
  */
 export async function locateOwnListener(config: Config, address: AdminAddress): Promise<RequestOptions> {
   if ('socket' in address) return { socketPath: address.socket }

@@ -40,7 +40,7 @@ export class OriginClients implements AsyncDisposable {
     return this.#pem
   }
 
-  /** Later clients trust `pem`. The current ones stay open for their running downloads. */
+  /** New clients trust `pem`. The current clients stay open for their running downloads. */
   retire(pem: CaFiles): void {
     const retired = [...this.#open]
     setTimeout(() => void Promise.all(retired.map((client) => this.release(client))), RETIRE_MS).unref()
@@ -56,14 +56,14 @@ export class OriginClients implements AsyncDisposable {
 
   /** The client stays open until it is released or retired. */
   open(options: OriginClientOptions): OriginClient {
-    return this.#parts.config.parent ? this.parent() : this.#keep(createOriginClient(options))
+    return this.#parts.config.parent ? this.parent() : this.#track(createOriginClient(options))
   }
 
   /** A reload may replace the result. */
   parent(): ParentClient {
     const { parent } = this.#parts.config
     if (parent === undefined) throw new Error('this mirror has no parent')
-    this.#parent ??= this.#keep(
+    this.#parent ??= this.#track(
       new ParentClient(parent.url, createOriginClient(this.#parentOptions(parent)), this.#parentToken),
     )
     return this.#parent
@@ -76,7 +76,7 @@ export class OriginClients implements AsyncDisposable {
     work: (client: OriginClient) => Promise<T>,
   ): Promise<T> {
     const options = this.#options(hostname, settings)
-    const client = this.#keep(createOriginClient({ ...options, ca: [...ca, ...options.ca], hosts: new Map() }))
+    const client = this.#track(createOriginClient({ ...options, ca: [...ca, ...options.ca], hosts: new Map() }))
     return await work(client).finally(() => this.release(client))
   }
 
@@ -89,7 +89,7 @@ export class OriginClients implements AsyncDisposable {
     await Promise.all([...this.#open].map((client) => client.close()))
   }
 
-  #keep<Client extends OriginClient>(client: Client): Client {
+  #track<Client extends OriginClient>(client: Client): Client {
     this.#open.add(client)
     return client
   }

@@ -30,7 +30,7 @@ import { type ConnectionParts, gitCredentials } from './origin-connections.ts'
 
 /** How long a request waits for a new discovery document before it uses the expired one. */
 const DISCOVERY_GRACE_MS = 1_500
-/** Clients can invent hosts below a pattern such as `*.corp.example`, so the number of connected ones has a limit. */
+/** Limits the connected hosts, because clients can invent hosts that match a pattern such as `*.corp.example`. */
 const MAX_MATCHED_ORIGINS = 256
 /** Archives of a network mirror that wait for their client take space from the cache. */
 const MAX_KEPT_BYTES = 256_000_000
@@ -43,7 +43,6 @@ export function findOriginConfig(origins: Config['origins'], hostname: Hostname)
   return key === undefined ? undefined : origins[key]
 }
 
-/** How large a module may be. */
 export function moduleLimits({ archives: { maxArchiveSize: bytes } }: Config): ModuleLimits {
   return { downloadBytes: bytes, unpackedBytes: bytes, files: MAX_MODULE_FILES }
 }
@@ -82,8 +81,8 @@ export class OriginUpstreams implements AsyncDisposable {
   }
 
   /**
-   * Reads the CA files of the configuration that is about to replace the current one. The result makes later requests connect
-   * by it. Running downloads keep their connections.
+   * Reads the CA files of the next configuration, and returns the function that applies it to new requests. Running
+   * downloads keep their connections.
    * @throws MirrorError `CONFIGURATION`
    */
   async prepare(next: Config): Promise<() => void> {
@@ -112,13 +111,19 @@ export class OriginUpstreams implements AsyncDisposable {
     return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose: ({ client }) => void this.clients.release(client) })
   }
 
-  /** Where the providers of an allowed origin, or the releases of a program, come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+  /**
+   * The upstream for an origin's providers, or for a program's releases.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`
+   */
   for(hostname: Hostname): ProviderUpstream {
     const program = this.#parts.config.programs && findProgramAt(hostname)
     return program ? this.#releaseSite(program) : this.#origin(hostname).upstream
   }
 
-  /** Where its modules come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+  /**
+   * The upstream for an origin's modules.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`
+   */
   modulesFor(hostname: Hostname): ModuleUpstream {
     return this.#origin(hostname).modules
   }
@@ -154,8 +159,8 @@ export class OriginUpstreams implements AsyncDisposable {
         : noModules(hostname, networkMirror)
     const watch = states.watch(hostname)
     const origin = { upstream: watchProviders(upstream, watch), modules: watchModules(modules, watch), client }
-    const kept = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
-    kept.set(hostname, origin)
+    const cache = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
+    cache.set(hostname, origin)
     return origin
   }
 
@@ -170,7 +175,7 @@ export class OriginUpstreams implements AsyncDisposable {
     }
     const { host } = new URL(url ?? `https://${program.site}`)
     const options = this.clients.optionsFor(host as Hostname, { ...settings, allowHttp: false })
-    // The makers' files are public, and a token for private repositories at github.com could only be rejected.
+    // The vendors' files are public, and a token for private repositories at github.com could only be rejected.
     const client = this.clients.open(url === undefined ? { ...options, hosts: new Map() } : options)
     const gitLogin = findLogin(host, options.hosts.get(host) ?? options.hosts.get(`${host}:443`))
     const site = new ReleaseSiteUpstream({ program, url, client, gitLogin, maxArchiveBytes: archives.maxArchiveSize })
@@ -202,7 +207,7 @@ export class OriginUpstreams implements AsyncDisposable {
     return new ModuleSources({ client, git, workspaces, limits })
   }
 
-  /** Git for the repositories of a host that the section `git` names. It connects only to this host, or to its `url`. */
+  /** The git client for a host in the `git` section. It connects only to this host, or to its `url`. */
   repositoriesOf(host: string): GitRepositories {
     const known = this.#repositories.get(host)
     if (known !== undefined) return known

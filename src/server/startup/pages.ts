@@ -79,8 +79,8 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
 }
 
 /**
- * An audience may name a team. A visitor sees that of its own identity, or those of the identities with the policy of its
- * token. If there are none, audiences other than the mirror's URL are hidden.
+ * An audience may reveal a team. A visitor sees only the audience of its own identity, or of the identities that share
+ * its token's policy. If there are none, audiences other than the mirror's URL are hidden.
  */
 function identitiesShownTo({ auth, baseUrl }: Omit<PageVisit, 'view'>, config: AuthConfig) {
   const { tokens } = config

@@ -84,7 +84,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
       denialApp: createDenialApp(page),
       serveHot: createFrontPath(documents),
       front,
-      // The other connections stay available for health checks, repeated documents and a quick 503.
+      // The other connections stay available for health checks, repeated metadata requests and a quick 503.
       maxRequests: Math.floor(maxConnections / 2),
       findRefusal: (incoming) => findPublicRefusal(incoming, git && isGitRequest),
     }),

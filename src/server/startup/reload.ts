@@ -7,12 +7,12 @@ import type { AdminServer } from './admin-server.ts'
 import type { Mirror } from './assemble-mirror.ts'
 import { writeClientFiles } from './client-files.ts'
 
-/** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
+/** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
 export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
 
 export type ReloadResult = NonNullable<Statistics['reload']>
 
-/** Creates the reload of a running mirror. It replaces the sections of `mirror.config`. Reloads run one after another. */
+/** A reload replaces the sections of `mirror.config`. Reloads run one at a time. */
 export function createReload(
   mirror: Mirror,
   admin: AdminServer | undefined,
@@ -28,9 +28,9 @@ export function createReload(
   return (load, cause) =>
     oneAtATime.run(async () => {
       try {
-        const wanted = await load()
-        if (cause === 'file') assertStaysClosed(config, wanted)
-        needsRestart = await apply(wanted, mirror, admin)
+        const loaded = await load()
+        if (cause === 'file') assertKeepsSecuritySections(config, loaded)
+        needsRestart = await apply(loaded, mirror, admin)
         report(null)
       } catch (error) {
         report(isMirrorError(error) ? error.message : 'an unexpected error; see the log')
@@ -43,28 +43,28 @@ export function createReload(
 }
 
 /** Returns the changed keys that need a restart. */
-async function apply(wanted: Config, mirror: Mirror, admin: AdminServer | undefined): Promise<string[]> {
+async function apply(loaded: Config, mirror: Mirror, admin: AdminServer | undefined): Promise<string[]> {
   const { config, log } = mirror
-  const next = takeReloadable(config, wanted)
+  const next = takeReloadable(config, loaded)
   const changed = listChangedKeys(config, next)
   const applyToMirror = await mirror.prepare(next)
   const applyToAdmin = next.admin === 'off' ? undefined : await admin?.prepare(next.admin)
   await writeClientFiles(next)
-  // Nothing below waits or fails, so no request sees a part of it.
+  // Nothing below waits or fails, so no request sees a partly applied configuration.
   Object.assign(config, next)
   applyToMirror()
   applyToAdmin?.()
   log.level = next.log.level
   log.info({ changed }, 'reloaded the configuration')
-  const keys = listChangedKeys(next, wanted)
+  const keys = listChangedKeys(next, loaded)
   if (keys.length > 0) log.warn({ keys }, 'these settings have changed, but need a restart to take effect')
   return keys
 }
 
 /** A file that was cut off while it was copied may be valid YAML. */
-function assertStaysClosed(running: Config, wanted: Config): void {
+function assertKeepsSecuritySections(running: Config, loaded: Config): void {
   const key = (['auth', 'policy', 'trustedExportKeys'] as const).find(
-    (each) => running[each] !== undefined && wanted[each] === undefined,
+    (each) => running[each] !== undefined && loaded[each] === undefined,
   )
   if (key === undefined) return
   const message = `the file no longer has the section "${key}"; if that is intended, send SIGHUP or restart the mirror`

@@ -20,7 +20,7 @@ import type { Foundation } from './foundation.ts'
 /** Repositories that were not used for this long are evicted before archives. */
 const LONG_UNUSED_MS = 7 * 24 * 3_600_000
 
-/** Creates the use cases of git repositories. From now on they count as used space, and are evicted too. */
+/** Creates the use cases of git repositories. From now on, repositories count as used space and can be evicted. */
 export function createRepositories(parts: Foundation, access: ConfiguredAccess, fleet: Fleet | undefined) {
   const { dataDirectory, sources, usage, pins, metrics, shutdown, now, log } = parts
   const { records } = dataDirectory

@@ -42,7 +42,10 @@ export class Seed {
     this.#imports = imports
   }
 
-  /** Imports the new files. @throws MirrorError `CONFIGURATION` unless a seed has succeeded before; `STORAGE_*`; the reason of `signal` */
+  /**
+   * Imports the new files.
+   * @throws MirrorError `CONFIGURATION` unless a seed has succeeded before; `STORAGE_*`; the abort reason of `signal`
+   */
   async import(signal = this.#closed.signal): Promise<void> {
     const { dataDirectory, metrics, log } = this.#mirror
     const stored = SeedRecord.parse(await dataDirectory.records.get(SEED_KEY))
@@ -57,7 +60,7 @@ export class Seed {
     else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
   }
 
-  /** For a reload, which must not wait: the next one may revoke a token. */
+  /** A reload must not wait for the import, because the next reload may revoke a token. */
   importInBackground(): void {
     if (this.#isQueued || this.#closed.signal.aborted) return
     this.#isQueued = true
@@ -110,7 +113,7 @@ export class Seed {
     return problems
   }
 
-  /** Returns the rejected items. Without any, `record` has the file afterward. */
+  /** Returns the rejected items. If there are none, it adds the file to `record`. */
   async #importFile(path: string, record: SeedRecord, signal: AbortSignal): Promise<ImportedItem[]> {
     const { log } = this.#mirror
     const file = await statSeedFile(path)
@@ -123,9 +126,9 @@ export class Seed {
     }
     const hash = createHash('sha256')
     let size = 0
-    const bytes = this.#read(file, 'importing a seed file', signal, (piece) => {
-      hash.update(piece)
-      size += piece.length
+    const bytes = this.#read(file, 'importing a seed file', signal, (chunk) => {
+      hash.update(chunk)
+      size += chunk.length
     })
     const options = { layout: 'export', signature: await this.#readSignature(path) } as const
     const { items, changes = [], gaps = [], signer } = await this.#imports.take(bytes, signal, options)
@@ -152,17 +155,17 @@ export class Seed {
   }
 
   /** Reads a file, and logs the progress. */
-  async *#read(file: SeedFile, message: string, signal: AbortSignal, onPiece?: (piece: Buffer) => void) {
+  async *#read(file: SeedFile, message: string, signal: AbortSignal, onChunk?: (chunk: Buffer) => void) {
     const { path, size } = file
     let position = 0
     const show = () =>
       this.#mirror.log.info({ file: path, size, percent: Math.floor((100 * position) / (size || 1)) }, message)
     show()
     using _timer = setInterval(show, PROGRESS_MS).unref()
-    for await (const piece of readSeedFile(file, signal)) {
-      position += piece.length
-      onPiece?.(piece)
-      yield piece
+    for await (const chunk of readSeedFile(file, signal)) {
+      position += chunk.length
+      onChunk?.(chunk)
+      yield chunk
     }
   }
 

@@ -4,7 +4,7 @@ import type { Config } from '../../config/schema.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 
 export interface ServerOptions {
-  /** Belongs to the server from then on: a reload replaces its sections. */
+  /** The server takes ownership of it: a reload replaces its sections. */
   readonly config: Config
   /** The version of the program. */
   readonly version: string
@@ -15,7 +15,7 @@ export interface ServerOptions {
   readonly now?: () => number
   /** Wraps the blob store; tests inject faults. */
   readonly wrapBlobs?: (blobs: BlobStore) => BlobStore
-  /** How long a request waits for an origin before it gets the cached response; tests wait longer. Undefined: the default. */
+  /** Overrides how long a request waits for an origin before it gets the cached response. Tests wait longer. */
   readonly staleAfterMs?: () => number | undefined
   /** Ends a start that is still importing its seed. */
   readonly interrupt?: AbortSignal

@@ -14,10 +14,10 @@ import { createReload, type Reload, type ReloadResult } from './reload.ts'
 import { Seed } from './seed.ts'
 import type { ServerOptions } from './server-options.ts'
 
-/** How long a mirror that stops tries to save its history. */
+/** How long a stopping mirror tries to save its history. */
 const LAST_SAVE_MS = 2_000
 
-/** A mirror that serves. The caller closes it. */
+/** The caller closes it. */
 export interface RunningServer {
   /** Base URL as a client on this machine reaches it, or `publicUrl`; ends with `/`. */
   readonly url: string
@@ -26,20 +26,20 @@ export interface RunningServer {
   readonly caFile: string | undefined
   /** The certificate in `caFile` when the server started. */
   readonly authorityPem: string | undefined
-  /** The same with the public roots. */
+  /** PEM file with our CA and the public roots. */
   readonly caBundleFile: string | undefined
-  /** Where commands on this machine reach the admin API; ends with `/`. `unix:PATH` for a socket, undefined for `off`. */
+  /** The admin API's local URL, ending with `/`. `unix:PATH` for a socket, and undefined for `off`. */
   readonly adminUrl: string | undefined
   readonly reload: Reload
   /** Whether a job is queued or running. */
   hasJobs(): boolean
-  /** No new work; running downloads and responses get `graceMs`; then everything is closed. Safe to call twice. */
+  /** Stops accepting work, gives downloads and responses `graceMs`, then closes everything. Safe to call twice. */
   close(graceMs: number): Promise<void>
 }
 
 /**
- * Opens a mirror and starts to serve.
- * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; the reason of `interrupt`. Nothing stays open then
+ * Opens a mirror and starts serving. Nothing stays open after a failure.
+ * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; the abort reason of `interrupt`
  */
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
   await using opened = new AsyncDisposableStack()

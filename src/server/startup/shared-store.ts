@@ -10,7 +10,10 @@ import { SharedStore } from '../store/bucket/shared-store.ts'
 import { locateBucket } from './bucket-location.ts'
 import type { Storage } from './storage.ts'
 
-/** Connects to the bucket of a fleet. The caller disposes of the result. @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED` */
+/**
+ * Connects to a fleet's bucket. The caller disposes of the result.
+ * @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED`
+ */
 export async function openSharedStore(
   shared: SharedConfig,
   parts: Pick<Storage, 'state'> & {
@@ -37,13 +40,13 @@ export async function openSharedStore(
     log,
   })
   await opened.use(store).join()
-  warnOfOwnSecrets(config, log)
+  warnAboutPerReplicaSecrets(config, log)
   opened.move()
   return store
 }
 
 /** These defaults are right for sidecars, which share a bucket but no address. */
-function warnOfOwnSecrets({ listen, admin }: Config, log: Log): void {
+function warnAboutPerReplicaSecrets({ listen, admin }: Config, log: Log): void {
   if (listen.tls !== 'off' && 'auto' in listen.tls) {
     log.warn(
       'each replica creates its own certificate authority; behind a load balancer, set listen.tls to files or off',

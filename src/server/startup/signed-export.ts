@@ -26,7 +26,7 @@ const ONLY_SIGNED = `this mirror accepts only exports that a key in ${SETTING} h
 type Read = () => AsyncIterable<Uint8Array>
 
 /** A signature that names a trusted key, which was allowed to sign. It is not verified yet. */
-interface Claim extends Candidate {
+interface EligibleSignature extends Candidate {
   readonly signer: ExportSigner
 }
 
@@ -50,8 +50,8 @@ export async function readTrustedKeys(entries: readonly string[]): Promise<Key[]
 }
 
 /**
- * Makes every check of an import that does not need its bytes, and returns the function that makes the others.
- * Undefined if there is nothing to verify. Key files are read each time, so that a revocation needs no reload.
+ * Runs the checks that do not need the export's bytes, and returns a function for the remaining checks. Undefined if
+ * there is nothing to verify. Key files are read each time, so that a revocation needs no reload.
  * @throws MirrorError `EXPORT_UNVERIFIED`, `CONFIGURATION`
  */
 export async function prepareVerification(
@@ -77,19 +77,19 @@ export async function prepareVerification(
   const packets = await parseSignatures(signature, 'the parameter "signature"')
   // Clocks in an air gap drift, and a signature from the future gives its signer nothing.
   const rules = { now, expiredKeys: verification.expiredKeys, clockToleranceMs: Number.POSITIVE_INFINITY }
-  const claims = await findClaims(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
+  const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
   return (read) =>
-    verify(read, claims).catch((error: unknown) => {
+    verify(read, eligible).catch((error: unknown) => {
       throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverified(error.message, error) : error
     })
 }
 
-async function findClaims(
+async function findEligibleSignatures(
   packets: readonly SignaturePacket[],
   keys: readonly Key[],
   rules: SignatureRules,
-): Promise<Claim[]> {
-  const claims: Claim[] = []
+): Promise<EligibleSignature[]> {
+  const eligible: EligibleSignature[] = []
   const reasons = new Set<string>()
   for (const packet of packets) {
     const id = hexOf(packet.issuerKeyID)
@@ -99,18 +99,18 @@ async function findClaims(
         `the key ${id} is not in ${SETTING}. If you trust it, or it is a new subkey, add the output of "gpg --armor --export ${id}"`,
       )
     for (const candidate of candidates) {
-      await checkClaim(candidate, rules).then(
-        (signer) => claims.push({ ...candidate, signer }),
+      await checkEligibility(candidate, rules).then(
+        (signer) => eligible.push({ ...candidate, signer }),
         (error: unknown) =>
           reasons.add(`the signature of the key ${id} is rejected: ${messageOf(error).slice(0, 200)}`),
       )
     }
   }
-  if (claims.length === 0) throw unverified([...reasons].join('; '))
-  return claims
+  if (eligible.length === 0) throw unverified([...reasons].join('; '))
+  return eligible
 }
 
-async function checkClaim(candidate: Candidate, rules: SignatureRules): Promise<ExportSigner> {
+async function checkEligibility(candidate: Candidate, rules: SignatureRules): Promise<ExportSigner> {
   const { openpgp } = await loadOpenPgp()
   if (candidate.packet.signatureType !== openpgp.enums.signature.binary)
     throw new Error('it is not a binary signature, so it does not cover every byte. Sign with "gpg --no-textmode"')
@@ -122,18 +122,18 @@ async function checkClaim(candidate: Candidate, rules: SignatureRules): Promise<
   return { fingerprint: fingerprint.toUpperCase(), userId, signedAt, keyExpired }
 }
 
-async function verify(read: Read, claims: readonly Claim[]): Promise<ExportSigner> {
+async function verify(read: Read, eligible: readonly EligibleSignature[]): Promise<ExportSigner> {
   const faults = new Set<string>()
-  for (const claim of claims) {
-    const mismatch = await findMismatch(unwrapExport(read()), claim)
+  for (const each of eligible) {
+    const mismatch = await findMismatch(unwrapExport(read()), each)
     if (mismatch === undefined) {
       // An export that was cut off before it was signed would otherwise be imported in part.
       for await (const _ of unpackDirectory(read()));
-      return claim.signer
+      return each.signer
     }
-    faults.add(`signed at ${claim.signer.signedAt}: ${messageOf(mismatch).slice(0, 100)}`)
+    faults.add(`signed at ${each.signer.signedAt}: ${messageOf(mismatch).slice(0, 100)}`)
   }
-  if (await coversCompressedFile(read, claims))
+  if (await coversCompressedFile(read, eligible))
     throw unverified(
       'the signature covers the compressed file, but must cover the uncompressed tar. Sign the tar before you compress it',
     )
@@ -142,9 +142,9 @@ async function verify(read: Read, claims: readonly Claim[]): Promise<ExportSigne
   )
 }
 
-async function coversCompressedFile(read: Read, claims: readonly Claim[]): Promise<boolean> {
+async function coversCompressedFile(read: Read, eligible: readonly EligibleSignature[]): Promise<boolean> {
   using reader = new ByteReader(read())
   if (!(await isCompressed(reader))) return false
-  for (const claim of claims) if ((await findMismatch(read(), claim)) === undefined) return true
+  for (const each of eligible) if ((await findMismatch(read(), each)) === undefined) return true
   return false
 }

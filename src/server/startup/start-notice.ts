@@ -25,8 +25,8 @@ export interface StartedServer {
 }
 
 /**
- * What `serve` prints after the start: a client configuration that can be pasted into a shell on this machine. `file` is
- * the configuration file that was read.
+ * The text that `serve` prints at startup, with a client configuration to paste into a local shell. `file` is the
+ * configuration file that was read.
  */
 export function startNotice(config: Config, server: StartedServer, file?: string): string {
   const origins = Object.keys(config.origins)

@@ -36,7 +36,10 @@ interface StorageParts extends ServerOptions {
   readonly now: () => number
 }
 
-/** Opens the two directories, which `opened` closes. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
+/**
+ * Opens the data and state directories, which `opened` closes.
+ * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
+ */
 export async function openStorage(parts: StorageParts, opened: AsyncDisposableStack) {
   const { config, metrics, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
@@ -47,8 +50,8 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
   const state: StateStore = opened.use(
     await openStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
   )
-  for (const split of await Promise.all([dataDir, stateDir].map(findSplit))) {
-    if (split !== undefined) log.warn(`${split}. ${SPLIT_REMEDY}`)
+  for (const problem of await Promise.all([dataDir, stateDir].map(findSplit))) {
+    if (problem !== undefined) log.warn(`${problem}. ${SPLIT_REMEDY}`)
   }
   const pins = await PinnedSets.open({ records: state.records, now, log })
   const space = createSpace(parts, dataDirectory)
@@ -62,9 +65,9 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
   })
   return {
     dataDirectory,
-    /** What belongs to this instance alone. */
+    /** The private state of this instance. */
     state,
-    /** The layer of the blob store that hashes. */
+    /** The layer of the blob store that verifies digests. */
     checked,
     space,
     /** Temporary directories, which count as used space. */
@@ -76,8 +79,9 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
 export type Storage = Awaited<ReturnType<typeof openStorage>>
 
 /**
- * Opens the records of the cached items, with journals that `opened` closes. From now on, items that have not been used for long
- * are evicted when space is short. @throws MirrorError `STORAGE_FAILED`
+ * Opens the records of the cached items, with journals that `opened` closes. From now on, the least recently used items
+ * are evicted when space is short.
+ * @throws MirrorError `STORAGE_FAILED`
  */
 export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
   const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
@@ -148,17 +152,17 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
 }
 
 /**
- * Where the lock for the state directory is. The lock of a data directory covers everything in it. If the state directory is in our
- * own data directory, a second lock is unnecessary, and a full disk may have no room for it. If it is in the data directory of
- * another mirror, both may use the same state.
+ * Returns the directory to lock for the state directory. A data directory's lock covers everything in it. Inside our
+ * own data directory, a second lock is unnecessary, and a full disk may have no room for it. Inside another mirror's
+ * data directory, that lock is needed, because both mirrors could use the same state.
  */
 async function findStateLock({ dataDir, stateDir }: Config): Promise<string | false> {
-  const around = await findDataDirectory(stateDir)
-  if (around === undefined) return stateDir
-  return (await realpath(around)) === (await realpath(dataDir)) ? false : around
+  const enclosing = await findDataDirectory(stateDir)
+  if (enclosing === undefined) return stateDir
+  return (await realpath(enclosing)) === (await realpath(dataDir)) ? false : enclosing
 }
 
-/** A sealed mirror evicts nothing, because only operators add files to it; unless it can copy them from a bucket again. */
+/** A sealed mirror without a bucket evicts nothing, because only operators can add files to it. */
 function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts, dataDirectory: DataDirectory): Space {
   const { maxSize, minFree } = config.archives
   const keepsAll = config.mode === 'sealed' && config.shared === undefined

@@ -18,12 +18,11 @@ import { prepareVerification } from './signed-export.ts'
 
 /** How long an import waits for an in-house origin's list. */
 const LIST_WAIT_MS = 10_000
-/** The same for the inventory and a fleet's index. After that, it imports without looking for gaps. */
+/** How long an import waits for the inventory and a fleet's index, before it continues without looking for gaps. */
 const INVENTORY_MS = 40_000
-/** The same for saving the time of the import. After that, it is saved in the background. */
+/** How long an import waits for its time to be saved. After that, saving continues in the background. */
 const SAVE_MS = 10_000
 
-/** Creates the operations that carry items from one mirror to another. */
 export function createTransfer(
   mirror: Mirror,
   { wanted, restoration }: { readonly wanted: Wanted; readonly restoration: Restoration },
@@ -49,7 +48,7 @@ export function createTransfer(
     return [...inventory.all(), ...(shared?.items ?? []), ...published.items].map(({ name }) => name)
   }
   let runningImports = 0
-  const take = async (archive: AsyncIterable<Uint8Array>, layout: 'export' | 'mirror', signal: AbortSignal) => {
+  const runImport = async (archive: AsyncIterable<Uint8Array>, layout: 'export' | 'mirror', signal: AbortSignal) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
     const review = new ImportReview({ ...parts, records: state.records, listAvailable }, signal)
@@ -76,18 +75,20 @@ export function createTransfer(
       async take(archive, leaving, { layout, signature, onVerified }) {
         const signal = AbortSignal.any([leaving, shutdown])
         const verify = await prepareVerification(config, { layout, signature }, new Date(mirror.now()))
-        if (verify === undefined) return await take(archive, layout, signal)
+        if (verify === undefined) return await runImport(archive, layout, signal)
         // The copy is what is verified and imported, so that the source cannot change in between.
         await using copy = await spoolImport(archive, spoolParts, signal)
         const signer = await verify(copy.read)
         onVerified?.(signer)
-        return { ...(await take(copy.read(), layout, signal)), signer }
+        return { ...(await runImport(copy.read(), layout, signal)), signer }
       },
     },
   }
 }
 
-/** For one export, or one directory that `providers mirror` wrote. A reload can change the limits of the next. */
+/**
+ * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
+ */
 function createImports(mirror: Mirror, review: ImportReview) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {

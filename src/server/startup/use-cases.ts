@@ -25,16 +25,16 @@ import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
 
 /** How long a request waits for an origin before it gets the cached response. */
 const GRACE_MS = 1_500
-/** The same for what is published to a fleet: a slow bucket must not hide a version that another replica has accepted. */
+/** The wait for versions published to a fleet. A slow bucket must not hide a version that another replica accepted. */
 const BUCKET_GRACE_MS = 5_000
 /** After a failed refresh, what is cached is served without querying the origin for this long. */
 const MAX_BACK_OFF_MS = 10_000
 /** New versions are common and replaced ones are rare, so checksums are fetched less often than lists. */
 const LISTS_PER_RELEASE_CHECK = 12
 const MAX_RELEASE_CHECK_MS = 24 * 3_600_000
-/** The shortest limit of one refresh, for an `upstream.idleTimeout` that leaves no time for retries. */
+/** The minimum timeout of a refresh, in case `upstream.idleTimeout` leaves no time for retries. */
 const MIN_REFRESH_MS = 7_500
-/** Reading a directory is cheap, and people expect a new file to appear at once. */
+/** Reading a directory is cheap, and people expect a new file to appear immediately. */
 const IN_HOUSE_FRESH_MS = 2_000
 
 type OnList = NonNullable<OriginListsParts['onList']>
@@ -42,23 +42,23 @@ type OnList = NonNullable<OriginListsParts['onList']>
 export type UseCases = Awaited<ReturnType<typeof createUseCases>>
 
 /** Creates the use cases of providers and modules. `onList` learns of each new version list. */
-export async function createUseCases(foundation: Foundation, onList: OnList) {
-  const { config, sharedStore, sources, workspaces } = foundation
+export async function createUseCases(infrastructure: Foundation, onList: OnList) {
+  const { config, sharedStore, sources, workspaces } = infrastructure
   // Only a fleet loads the code for buckets.
   const fleet: Fleet | undefined =
-    sharedStore && (await import('./fleet.ts')).createFleet(sharedStore, foundation, () => providers.releases)
-  const lists = listsParts(foundation, onList)
-  const providers = createProviders(foundation, lists, fleet ?? SINGLE_MIRROR)
-  const modules = createModules(foundation, lists, fleet ?? SINGLE_MIRROR)
+    sharedStore && (await import('./fleet.ts')).createFleet(sharedStore, infrastructure, () => providers.releases)
+  const lists = listsParts(infrastructure, onList)
+  const providers = createProviders(infrastructure, lists, fleet ?? SINGLE_MIRROR)
+  const modules = createModules(infrastructure, lists, fleet ?? SINGLE_MIRROR)
   const kinds: Kinds = {
     provider: createProviderKind({
-      ...foundation,
+      ...infrastructure,
       ...providers,
       upstreamFor: sources.providers,
       maxArchiveBytes: () => config.archives.maxArchiveSize,
     }),
     module: createModuleKind({
-      ...foundation,
+      ...infrastructure,
       ...modules,
       upstreamFor: sources.modules,
       openPackedModule: (packed, signal) =>
@@ -68,9 +68,9 @@ export async function createUseCases(foundation: Foundation, onList: OnList) {
   return { ...providers, ...modules, kinds, fleet }
 }
 
-function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
-  const { config, dataDirectory, blobs, holds, cachedProviders, hashes, removal, usage } = foundation
-  const { sources, clientWork, metrics, shutdown, now, log } = foundation
+function createProviders(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
+  const { config, dataDirectory, blobs, holds, cachedProviders, hashes, removal, usage } = infrastructure
+  const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { cachedProviders, sources, upstreamFor: sources.providers, hashes, log }
   const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
   const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet.providerVersions })
@@ -79,7 +79,7 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     ...fetching,
     lists: providerLists,
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
-    programKeys: foundation.programKeys,
+    programKeys: infrastructure.programKeys,
     replacement,
     fleet: fleet.releases,
     freshness: lists.freshness,
@@ -96,13 +96,13 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
   const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
   const maxArchiveBytes = () => config.archives.maxArchiveSize
   const uncompressed = config.archives.uncompressed
-    ? new UncompressedArchives({ ...foundation, providers, maxArchiveBytes })
+    ? new UncompressedArchives({ ...infrastructure, providers, maxArchiveBytes })
     : undefined
   return { providers, uncompressed, providerLists, releases, replacement, archives }
 }
 
-function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
-  const { blobs, holds, cachedModules, usage, sources, clientWork, metrics, shutdown, now, log } = foundation
+function createModules(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
+  const { blobs, holds, cachedModules, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { cachedModules, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
   const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet.moduleVersions })
   const moduleRecorder = new ModuleRecorder({ ...common, holds })

@@ -1,4 +1,4 @@
-/** Options of the V8 in Node.js 24 that keep a server small. Other versions may not know them. */
+/** V8 flags that reduce a server's memory use in Node.js 24. Other versions may not know them. */
 const SERVER_V8_FLAGS = [
   // V8 frees dead buffers when they add up to twice this size. By default, each thread collects 64 MB of them.
   '--scavenger-max-new-space-capacity-mb=1',
@@ -10,7 +10,7 @@ const SERVER_V8_FLAGS = [
   '--no-concurrent-array-buffer-sweeping',
 ]
 
-/** Sets these options. Call it after the start: V8 then rejects the precompiled code of Node.js modules that are not loaded yet. */
+/** Call it after startup, because V8 then rejects the precompiled code of Node.js modules that are not loaded yet. */
 export function keepServerSmall(): void {
   if (!process.versions.node.startsWith('24.')) return
   process.getBuiltinModule('node:v8').setFlagsFromString(SERVER_V8_FLAGS.join(' '))

@@ -23,7 +23,7 @@ export function openWanted({
   log,
 }: Mirror): Wanted {
   return new Wanted({
-    store: fleet?.wanted ?? storeIn(state.records),
+    store: fleet?.wanted ?? createLocalStore(state.records),
     async listCached(signal) {
       const { items, copies } = await listContents(signal)
       return [...items, ...copies].map(({ name }) => name)
@@ -51,7 +51,7 @@ function isGone(error: unknown): boolean {
   return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
 }
 
-function storeIn(records: RecordStore): WantedStore {
+function createLocalStore(records: RecordStore): WantedStore {
   return async (change) => {
     const stored = WantedRecord.safeParse(await records.get(KEY)).data?.wants ?? []
     const wants = change(stored)

@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
 
-/** When space is needed, clients that take less than this lose their hold on a blob. */
+/** When space is needed, clients slower than this lose their hold on a blob. */
 const MIN_BYTES_PER_SECOND = 100_000
-/** How long a client may take nothing. Socket buffers report the progress of a steady client only in bursts. */
+/** How long a client may stall. Socket buffers report the progress of a steady client only in bursts. */
 const MAX_CREDIT_MS = 15_000
 
 /** One client that a blob is sent to. Dispose of it when the transfer ends. */

@@ -32,8 +32,8 @@ export class BlobHolds {
   readonly #parts: BlobHoldsParts
   readonly #holds = new Map<string, Set<Hold>>()
   /** No hold begins during a deletion. */
-  readonly #turns = new SerialByKey()
-  /** Blobs that go when their last hold ends, unless a record refers to them by then. */
+  readonly #locks = new SerialByKey()
+  /** Blobs to delete when their last hold ends, unless a record refers to them by then. */
   readonly #provisional = new Set<string>()
 
   constructor(parts: BlobHoldsParts) {
@@ -45,7 +45,7 @@ export class BlobHolds {
    * them. A new blob that gets no record, for example because it was rejected, is deleted afterward.
    */
   async hold(digest: string, purpose: Hold['purpose'], clients = new BlobClients()): Promise<AsyncDisposable> {
-    using _turn = await this.#turns.lock(digest)
+    using _lock = await this.#locks.lock(digest)
     if (purpose === 'recording' && (await this.#parts.blobs.stat(digest)) === undefined) this.#provisional.add(digest)
     const hold = { purpose, clients }
     this.#holds.set(digest, (this.#holds.get(digest) ?? new Set<Hold>()).add(hold))
@@ -64,7 +64,7 @@ export class BlobHolds {
   /** Deletes a blob that no record refers to, and returns its size. A held blob counts as 0, and is deleted later. */
   async deleteIfUnused(digest: string, { despiteReaders, deleteRecord }: Deletion = {}): Promise<number> {
     const { blobs, isReferenced, onDeleted } = this.#parts
-    using _turn = await this.#turns.lock(digest)
+    using _lock = await this.#locks.lock(digest)
     if (!this.isHeld(digest)) await deleteRecord?.()
     if (isReferenced(digest)) return 0
     if ([...(this.#holds.get(digest) ?? [])].some(({ purpose }) => purpose === 'recording' || !despiteReaders)) {

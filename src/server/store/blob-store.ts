@@ -1,8 +1,7 @@
 import type { BlobClients } from './blob-clients.ts'
 
-/** Stores bytes under the SHA-256 of their content. Independent of Terraform. One conformance suite tests every implementation. */
+/** Stores bytes under their SHA-256. Independent of Terraform. One conformance suite tests every implementation. */
 
-/** Facts about one stored blob. */
 export interface BlobStat {
   /** Lowercase hexadecimal. */
   readonly digest: string
@@ -29,7 +28,7 @@ export interface BlobReader extends AsyncDisposable {
 export interface OpenBlob extends BlobReader {
   readonly digest: string
   readonly size: number
-  /** Equal for all who have opened the same copy in the same state. A damaged copy and its replacement differ in it. */
+  /** Identifies one copy of the blob in one state. A damaged copy and its replacement have different IDs. */
   readonly fileId: string
 }
 
@@ -41,7 +40,7 @@ export interface IncomingBlob extends AsyncDisposable {
   /** Bytes written so far. */
   readonly size: number
   /**
-   * Announces the final size, if it is known, so that a blob that cannot fit is rejected at once.
+   * Declares the final size, if it is known, so that a blob that cannot fit is rejected immediately.
    * @throws MirrorError `STORAGE_FULL`
    */
   expect(bytes: number): Promise<void>
@@ -50,9 +49,9 @@ export interface IncomingBlob extends AsyncDisposable {
   /** Discards all bytes and starts again. @throws MirrorError `STORAGE_FAILED` */
   restart(): Promise<void>
   /**
-   * A reader of all bytes since the last `restart`, including those that are appended later. `read` returns 0 if there are
-   * no more yet. The reader works until it is disposed of, even after `restart`, `commit` or disposal of the blob, and never
-   * mixes bytes from before and after a restart. The bytes are not verified.
+   * Returns a reader of all bytes since the last `restart`, including bytes appended later. `read` returns 0 if there
+   * are no more yet. The reader works until it is disposed of, even after `restart`, `commit` or disposal of the blob.
+   * It never mixes bytes from before and after a restart. The bytes are not verified.
    * @throws MirrorError `STORAGE_FAILED` after commit or disposal
    */
   follow(): BlobReader
@@ -75,16 +74,22 @@ export interface BlobStore {
   stat(digest: string): Promise<BlobStat | undefined>
   /** Undefined if there is none. @throws MirrorError `STORAGE_FAILED` */
   open(digest: string): Promise<OpenBlob | undefined>
-  /** The whole content of a small blob (evidence), checked against its digest; undefined if it is missing or damaged. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Reads and verifies a small blob, such as checksums or a signature. Undefined if it is missing or damaged.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   read(digest: string): Promise<Buffer | undefined>
   /**
-   * The path of a file with the blob, for workers. It is valid until disposed, and must not be changed. Undefined if there
-   * is no such blob.
+   * The path of the blob's file, for workers, or undefined for a missing blob. The file is valid until the result is
+   * disposed of, and must not be changed.
    */
   localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined>
   /** Moves a damaged blob to the quarantine. @throws MirrorError `STORAGE_FAILED` */
   setAside(digest: string): Promise<void>
-  /** Deletes a blob, if it exists. Only `BlobHolds` calls it. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes a blob, if it exists. Only `BlobHoldTracker` calls it.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   delete(digest: string): Promise<void>
   /** All blobs, or those whose digest starts with `prefix`, in any order. */
   list(prefix?: string): AsyncIterable<BlobStat>
@@ -96,19 +101,22 @@ export async function isIntact(blobs: Pick<BlobStore, 'open'>, digest: string): 
   return blob !== undefined
 }
 
-const PIECE_BYTES = 256 * 1024
+const CHUNK_BYTES = 256 * 1024
 
-/** Reads a blob, or a range of it, in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Reads a blob, or a range of it. The caller disposes of the reader.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export async function* blobBytes(
   blob: BlobReader,
   start = 0,
   end = Infinity,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   for (let position = start; position < end; ) {
-    const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - position))
-    const count = await blob.read(piece, position, piece.length)
+    const chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - position))
+    const count = await blob.read(chunk, position, chunk.length)
     if (count === 0) return
-    yield piece.subarray(0, count)
+    yield chunk.subarray(0, count)
     position += count
   }
 }

@@ -36,11 +36,10 @@ interface Check {
 }
 
 /**
- * A blob store that verifies each blob before anyone reads it: at the first use after a start, when the file has changed,
- * and when the last check is too old. A blob that does not match its digest moves to the quarantine, and counts as missing.
- * Blobs that were written through this store were hashed on the way, and count as checked.
- *
- * An I/O error does not prove damage: it is thrown, and the blob stays.
+ * Verifies each blob before it is read: on first use after startup, when the file has changed, and when the last check
+ * is too old. A blob that does not match its digest is quarantined, and counts as missing.
+ * Blobs written through this store were hashed during the write, and count as checked. An I/O error does not prove
+ * damage, so it is thrown and the blob stays.
  */
 export class CheckedBlobStore implements BlobStore {
   readonly #inner: BlobStore
@@ -93,18 +92,18 @@ export class CheckedBlobStore implements BlobStore {
     return (await this.#findIntact(digest)) && this.#inner.localFile(digest)
   }
 
-  /** When a blob last passed its check, by the clock of the options; undefined if it did not since the start. */
+  /** When a blob last passed its check, according to `options.now`. Undefined if it has not since startup. */
   checkedAt(digest: string): number | undefined {
     return this.#checks.get(digest)?.atMs
   }
 
   /**
-   * Hashes a blob again, and moves it to the quarantine if it is damaged. Awaits `onBytes` after each chunk, which can slow
-   * it down. Clients that need the blob meanwhile do not wait for this.
-   * @throws MirrorError `STORAGE_FAILED`; what `onBytes` throws
+   * Hashes a blob again, and quarantines it if it is damaged. `onBytes` is awaited after each chunk, so it can throttle
+   * the check. Clients that need the blob meanwhile do not wait.
+   * @throws MirrorError `STORAGE_FAILED`; the errors of `onBytes`
    */
   async recheck(digest: string, onBytes: (count: number) => Promise<void>): Promise<Recheck> {
-    const found = await this.#judge(digest, onBytes)
+    const found = await this.#verifyOrQuarantine(digest, onBytes)
     if (found === undefined) return { verdict: 'missing' }
     if ('actual' in found) return { verdict: 'damaged', ...found }
     return { verdict: 'sound', size: found.size }
@@ -124,11 +123,11 @@ export class CheckedBlobStore implements BlobStore {
     return this.#inner.list(prefix)
   }
 
-  /** If a copy existed before, it stays and was not hashed now. It is checked at its next use. */
+  /** An existing copy is kept and has not been hashed, so it is checked at its next use. */
   async #commit(digest: string, commit: () => Promise<BlobStat>): Promise<BlobStat> {
     const before = await this.#inner.stat(digest)
     const stat = await commit()
-    if (before?.fingerprint !== stat.fingerprint) this.#remember(stat)
+    if (before?.fingerprint !== stat.fingerprint) this.#markChecked(stat)
     return stat
   }
 
@@ -152,17 +151,20 @@ export class CheckedBlobStore implements BlobStore {
     return this.#options.now() - check.atMs < this.#options.recheckAfterMs()
   }
 
-  #remember(stat: BlobStat): void {
+  #markChecked(stat: BlobStat): void {
     this.#checks.set(stat.digest, { fingerprint: stat.fingerprint, size: stat.size, atMs: this.#options.now() })
   }
 
   async #check(digest: string): Promise<BlobStat | undefined> {
-    const found = await this.#judge(digest)
+    const found = await this.#verifyOrQuarantine(digest)
     return found !== undefined && 'actual' in found ? undefined : found
   }
 
-  /** The facts of an intact blob; the digest and size of a damaged one, which is in the quarantine by then; or undefined. */
-  async #judge(
+  /**
+   * Returns the stat of an intact blob, or undefined for a missing blob. Quarantines a damaged blob, and returns its
+   * actual digest and size.
+   */
+  async #verifyOrQuarantine(
     digest: string,
     onBytes?: (count: number) => Promise<void>,
   ): Promise<BlobStat | { actual: string; size: number } | undefined> {
@@ -174,7 +176,7 @@ export class CheckedBlobStore implements BlobStore {
       // The file changed during the check, so the result is outdated.
       if (actual === undefined || before.fingerprint !== after.fingerprint) continue
       if (actual === digest) {
-        this.#remember(after)
+        this.#markChecked(after)
         return after
       }
       await this.setAside(digest)

@@ -6,7 +6,7 @@ export type DirectoryEntry =
   | { readonly kind: 'record'; readonly key: RecordKey; readonly document: unknown }
   | {
       readonly kind: 'blob'
-      /** Stated by the source, and not verified. */
+      /** Declared by the source, and not verified. */
       readonly digest: string
       readonly size: number
       /** Can only be read before the next entry is requested. Unread bytes are skipped. */
@@ -19,7 +19,10 @@ export function invalidExport(reason: string, cause?: unknown): MirrorError<'REQ
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
 
-/** The file may be intact, but cannot be imported in this form. `reason` ends with what to do. `import` recognizes the first words. */
+/**
+ * The file may be intact, but cannot be imported in this form. `reason` ends with the remedy. The `import` command
+ * recognizes the start of the message.
+ */
 export function unsupportedFile(reason: string): MirrorError<'REQUEST_INVALID'> {
   const problem = `cannot import this file: ${reason}`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })

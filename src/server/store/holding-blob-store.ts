@@ -88,7 +88,7 @@ class HeldIncomingBlob extends WrappedIncomingBlob {
         await reader[Symbol.asyncDispose]()
         if (!open) return
         open = false
-        await this.#leave()
+        await this.#releaseUser()
       },
     }
   }
@@ -102,10 +102,10 @@ class HeldIncomingBlob extends WrappedIncomingBlob {
     await super[Symbol.asyncDispose]()
     if (this.#disposed) return
     this.#disposed = true
-    await this.#leave()
+    await this.#releaseUser()
   }
 
-  async #leave(): Promise<void> {
+  async #releaseUser(): Promise<void> {
     this.#users -= 1
     if (this.#users === 0) await this.#hold?.[Symbol.asyncDispose]()
   }

@@ -1,19 +1,22 @@
-/** Stores small JSON entries durably and in order. Independent of Terraform. One conformance suite tests every implementation. */
+/**
+ * Stores small JSON entries durably and in order. Independent of Terraform.
+ * One conformance suite tests every implementation.
+ */
 
-/** When `append` resolves. `durable`: the entry survives a power failure. `written`: it survives only a crash of the process. */
+/** What an entry survives once `append` resolves. `durable`: a power failure. `written`: only a process crash. */
 export type Durability = 'durable' | 'written'
 
 /** Entries in order. The opener disposes of it, which waits for unfinished writes. */
 export interface Journal extends AsyncDisposable {
   /**
-   * Adds an entry at the end. Parallel calls keep their order and share one sync. If it rejects, the journal has all earlier
-   * entries, but not this one.
+   * Adds an entry at the end. Concurrent calls keep their order and share one sync. After a failure, the journal has
+   * all earlier entries, but not this entry.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
   append(entry: unknown, durability?: Durability): Promise<void>
   /**
-   * All entries whose `append` has resolved, in order. An incomplete last entry, left by a crash, is ignored. Damaged entries
-   * are logged and skipped, with a call of `onDamage`.
+   * Yields all entries whose `append` has resolved, in order. An incomplete last entry, left by a crash, is ignored.
+   * Damaged entries are logged, skipped, and reported to `onDamage`.
    * @throws MirrorError `STORAGE_FAILED`
    */
   read(onDamage?: () => void): AsyncIterable<unknown>

@@ -22,9 +22,9 @@ export interface KeyvMetadataCacheOptions {
 }
 
 /**
- * A metadata cache over Keyv. The entries that were used last are also in memory, where they survive a full disk. Values are
- * JSON, and `get` returns a frozen copy. There is no TTL, because Keyv would delete entries that may still be served stale.
- * A failure counts as a miss, and is logged at most once a minute.
+ * A metadata cache on top of Keyv. Recently used entries are also in memory, where they survive a full disk. Values are
+ * JSON, and `get` returns a frozen copy. There is no TTL, because Keyv would delete entries that may still be served
+ * stale. A failure counts as a miss, and is logged at most once a minute.
  */
 export class KeyvMetadataCache implements MetadataCache {
   readonly #keyv: Keyv
@@ -55,7 +55,7 @@ export class KeyvMetadataCache implements MetadataCache {
     try {
       const value = await read
       // After a `set` or `delete` in the meantime, the value is outdated.
-      if (value !== undefined && this.#reads.get(key) === read) this.#keepHot(key, value)
+      if (value !== undefined && this.#reads.get(key) === read) this.#cacheInMemory(key, value)
       return value
     } finally {
       if (this.#reads.get(key) === read) this.#reads.delete(key)
@@ -66,7 +66,7 @@ export class KeyvMetadataCache implements MetadataCache {
     const copy = this.#copy(value)
     if (copy === undefined) return this.delete(key)
     this.#reads.delete(key)
-    this.#keepHot(key, copy.value)
+    this.#cacheInMemory(key, copy.value)
     await this.#writes.run(key, () => this.#attempt(() => this.#keyv.set(key, copy.value)))
   }
 
@@ -99,7 +99,7 @@ export class KeyvMetadataCache implements MetadataCache {
     }
   }
 
-  #keepHot(key: string, value: unknown): void {
+  #cacheInMemory(key: string, value: unknown): void {
     this.#hot.set(key, { value }, { size: JSON.stringify(value).length })
   }
 

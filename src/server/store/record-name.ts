@@ -2,7 +2,10 @@ import { MirrorError } from '../../base/errors.ts'
 
 const MAX_CHARACTERS = 180
 
-/** Asserts that a part of a record key is not empty, not too long, and has no NUL. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Asserts that a segment of a record key is not empty, not too long, and has no NUL.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export function assertRecordName(name: string): void {
   if (name.length > 0 && name.length <= MAX_CHARACTERS && !name.includes('\0') && name.isWellFormed()) return
   const reason = `a name of a record has 1 to ${MAX_CHARACTERS} characters and no NUL`

@@ -1,12 +1,24 @@
-/** Stores small JSON documents durably under a path of names. Independent of Terraform. One conformance suite tests every implementation. */
+/**
+ * Stores small JSON documents durably under a path of names. Independent of Terraform.
+ * One conformance suite tests every implementation.
+ */
 
-/** A path of names, e.g. `['providers', 'registry.terraform.io', 'hashicorp', 'aws', '5.100.0', 'release']`. A name has 1 to 180 characters, without NUL. */
+/**
+ * A path of names, e.g. `['providers', 'registry.terraform.io', 'hashicorp', 'aws', '5.100.0', 'release']`.
+ * A name has 1 to 180 characters, without NUL.
+ */
 export type RecordKey = readonly string[]
 
 export interface RecordStore {
-  /** Undefined if there is none, or if it is not JSON; then it is logged and moved to the quarantine. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Undefined if the record is missing. A record that is not JSON is logged, quarantined, and counts as missing.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   get(key: RecordKey): Promise<unknown>
-  /** Writes or replaces a document atomically and durably. After a crash, either the old or the new one is complete. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Writes a document atomically and durably. After a crash, either the old or the new document is complete.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   put(key: RecordKey, document: unknown): Promise<void>
   /** Deletes a document, if it exists. @throws MirrorError `STORAGE_FAILED` */
   delete(key: RecordKey): Promise<void>

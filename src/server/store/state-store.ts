@@ -6,7 +6,7 @@ import type { RecordStore } from './record-store.ts'
 export interface StateStore {
   readonly records: RecordStore
   /**
-   * Opens a journal, or creates it. Several callers may have it open, and see the same entries. Each disposes of its own. A
+   * Opens or creates a journal. Callers that have it open see the same entries, and each disposes of its own handle. A
    * name has up to 100 characters of `a-z0-9._-`, and starts with a letter or digit.
    * @throws MirrorError `STORAGE_FAILED`
    */

@@ -8,13 +8,13 @@ import type { BucketWaits } from './bucket-waits.ts'
 import { type SignedRecords, skipInvalid } from './signed-records.ts'
 
 const KEY = ['deletions']
-const AT_ONCE = 8
+const CONCURRENCY = 8
 const POLL_MS = 250
-/** An announcement that was never withdrawn counts for this long. S3 rejects a request 15 minutes after it was signed. */
-const KEEP_MS = 7 * 24 * 3_600_000
+/** How long an announcement lasts if it is never withdrawn. S3 rejects a request 15 minutes after it was signed. */
+const ANNOUNCEMENT_TTL_MS = 7 * 24 * 3_600_000
 
 /** By a random id. `at` is on the clock of the bucket. */
-const Announcements = z.record(z.string(), z.object({ at: z.number(), names: z.array(z.string()) }))
+const AnnouncementsSchema = z.record(z.string(), z.object({ at: z.number(), names: z.array(z.string()) }))
 
 export interface AnnouncedDeletionsParts {
   readonly bucket: Bucket
@@ -25,8 +25,9 @@ export interface AnnouncedDeletionsParts {
 }
 
 /**
- * Deletes objects that another replica may start to need at any moment. A name is announced from before the decision to delete
- * it until no DELETE request for it can arrive anymore. docs/internals/adr/0024-deletions-are-announced.md explains why that is enough.
+ * Deletes objects that another replica may start to need at any time. An object is announced before the decision to
+ * delete it, and stays announced until no DELETE request for it can still arrive.
+ * docs/internals/adr/0024-deletions-are-announced.md explains why that is enough.
  * Methods throw MirrorError `BUCKET_UNAVAILABLE` and `BUCKET_REFUSED`.
  */
 export class AnnouncedDeletions {
@@ -36,9 +37,9 @@ export class AnnouncedDeletions {
     this.#parts = parts
   }
 
-  /** The names that may be deleted at any moment, whatever is written to them now. */
+  /** The announced objects. They may be deleted at any time, even if they are written again now. */
   async read(): Promise<ReadonlySet<string>> {
-    const announcements = (await this.#parts.records.read(KEY, Announcements).catch(skipInvalid)) ?? {}
+    const announcements = (await this.#parts.records.read(KEY, AnnouncementsSchema).catch(skipInvalid)) ?? {}
     return new Set(Object.values(announcements).flatMap(({ at, names }) => (this.#isExpired(at) ? [] : names)))
   }
 
@@ -51,28 +52,31 @@ export class AnnouncedDeletions {
     if (names.length === 0) return []
     const id = randomUUID()
     await waits.patiently(() => this.#write(id, names))
-    const underway = new Set<string>()
+    const inFlight = new Set<string>()
     try {
       const chosen = await decide()
-      await each(chosen, { atOnce: AT_ONCE, signal }, async (name) => {
-        underway.add(name)
+      await each(chosen, { atOnce: CONCURRENCY, signal }, async (name) => {
+        inFlight.add(name)
         let requests = 0
         const { isRepeated } = await waits.patiently(() => {
           requests++
           return bucket.delete(name)
         })
         // A response to a later request says nothing about an earlier one.
-        if (requests === 1 && !isRepeated) underway.delete(name)
+        if (requests === 1 && !isRepeated) inFlight.delete(name)
       })
       return chosen
     } finally {
-      await this.#write(id, [...underway]).catch((err: unknown) => {
+      await this.#write(id, [...inFlight]).catch((err: unknown) => {
         if (!signal.aborted) log.warn({ err }, 'could not record the end of a cleanup in the bucket')
       })
     }
   }
 
-  /** Waits until none of the names is announced, but at most `limitMs`: the announcement of a killed replica stays for days. */
+  /**
+   * Waits until none of the names is announced. `limitMs` applies because a killed replica's announcement lasts for
+   * days.
+   */
   async waitFor(names: readonly string[], limitMs: number): Promise<void> {
     const until = performance.now() + limitMs
     while (performance.now() < until && [...(await this.read())].some((name) => names.includes(name))) {
@@ -82,14 +86,14 @@ export class AnnouncedDeletions {
 
   async #write(id: string, names: readonly string[]): Promise<void> {
     const { bucket, records } = this.#parts
-    const change = (current: z.infer<typeof Announcements> = {}) => {
+    const change = (current: z.infer<typeof AnnouncementsSchema> = {}) => {
       const all = Object.entries({ ...current, [id]: { at: bucket.now(), names: [...names] } })
       return Object.fromEntries(all.filter(([, { at, names }]) => names.length > 0 && !this.#isExpired(at)))
     }
-    await records.update(KEY, Announcements, change, { repair: true })
+    await records.update(KEY, AnnouncementsSchema, change, { repair: true })
   }
 
   #isExpired(at: number): boolean {
-    return this.#parts.bucket.now() - at > KEEP_MS
+    return this.#parts.bucket.now() - at > ANNOUNCEMENT_TTL_MS
   }
 }

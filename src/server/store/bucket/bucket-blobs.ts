@@ -10,12 +10,12 @@ import { readObject } from './read-object.ts'
 
 /** A blob without a record may be deleted from this age on. Modules and bundles are uploaded before their records. */
 export const ORPHAN_AGE_MS = 10 * 60_000
-/** How often `secure` uploads a blob that keeps getting deleted. */
+/** How often `ensureStored` uploads a blob that keeps getting deleted. */
 const MAX_UPLOADS = 3
 /** For more blobs than this, listing all of them takes fewer requests. */
 const MAX_SINGLE_LISTINGS = 20
 
-/** An object with the bytes of a blob. A spare is a second one, written while the deletion of the first is announced. */
+/** An object with a blob's bytes. A spare is a second copy, written while the main object's deletion is announced. */
 export interface BlobObject extends Pick<ObjectStat, 'name' | 'size' | 'modifiedAt'> {
   readonly digest: string
 }
@@ -25,7 +25,10 @@ export interface UploadOptions {
   readonly source?: UploadSource
   /** Gets the size of each chunk. */
   readonly onBytes?: (count: number) => void
-  /** Set it if a record is about to name the blob. An old copy is then replaced, because older replicas delete by age alone. */
+  /**
+   * Set it if a record is about to reference the blob. An old copy is then replaced, because older replicas delete by
+   * age alone.
+   */
   readonly renew?: boolean
 }
 
@@ -42,8 +45,9 @@ export interface BucketBlobsParts {
 }
 
 /**
- * Copies blobs between this replica and the bucket. They need no signature, because signed records name their digests. Only
- * deletions wait for a bucket that is down. Every method throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED` or `STORAGE_*`.
+ * Copies blobs between this replica and the bucket. Blobs need no signature, because signed records contain their
+ * digests. Only deletions wait for a bucket that is down. Every method throws MirrorError `BUCKET_UNAVAILABLE`,
+ * `BUCKET_REFUSED` or `STORAGE_*`.
  */
 export class BucketBlobs {
   readonly #parts: BucketBlobsParts
@@ -54,7 +58,7 @@ export class BucketBlobs {
   }
 
   /**
-   * Makes sure that this replica has a blob; false if the bucket does not have it either. An object with wrong bytes is reported
+   * Downloads a blob unless this replica has it. Returns false if the bucket lacks it too. A damaged object is reported
    * and deleted. The caller protects the blob from eviction.
    */
   async download(digest: string, signal?: AbortSignal): Promise<boolean> {
@@ -79,7 +83,7 @@ export class BucketBlobs {
     return false
   }
 
-  /** As `Bucket.download`, for a blob or else a spare of it. The bytes are not checked. */
+  /** Like `Bucket.download` for a blob, but falls back to a spare. The bytes are not verified. */
   async read<T>(
     digest: string,
     receive: (body: ObjectBody, name: string) => Promise<T>,
@@ -91,7 +95,10 @@ export class BucketBlobs {
     return result
   }
 
-  /** Starts to upload a large blob while it arrives; `upload` completes that. Disposing of the result first discards it. */
+  /**
+   * Starts to upload a large blob while it is still downloading. `upload` completes the upload, and disposing of the
+   * result before that discards it.
+   */
   uploadEarly(digest: string, incoming: IncomingBlob, size: number | undefined): Disposable | undefined {
     if (size === undefined || size <= PART_BYTES || this.#early.has(digest)) return undefined
     const started = new DisposableStack()
@@ -102,8 +109,8 @@ export class BucketBlobs {
   }
 
   /**
-   * Uploads a blob unless the bucket has it, and a spare if its deletion is announced. A cleanup may still delete it: see
-   * `secure`. `lost` if this replica does not have it either.
+   * Uploads a blob unless the bucket has it, plus a spare if its deletion is announced. A cleanup may still delete it:
+   * see `ensureStored`. Returns `lost` if this replica lacks the blob too.
    */
   async upload(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
     const { bucket, blobs, deletions, log } = this.#parts
@@ -114,7 +121,7 @@ export class BucketBlobs {
       .catch((err: unknown) => log.info({ digest, err }, 'could not upload an archive in parts; uploading it whole'))
     this.#early.delete(digest)
     let result: 'present' | 'uploaded' = early === undefined ? 'present' : 'uploaded'
-    for (const name of namesOf(digest, await deletions.read())) {
+    for (const name of requiredObjectNames(digest, await deletions.read())) {
       const stored = await bucket.stat(name)
       const isStored =
         stored !== undefined && stored.size === (options.source ?? (await blobs.stat(digest)) ?? stored).size
@@ -128,7 +135,10 @@ export class BucketBlobs {
     return result
   }
 
-  /** As `upload`, for a blob that a record in the bucket already names. Afterward, no cleanup removes it while that record stays. */
+  /**
+   * Like `upload`, for a blob that a record in the bucket already references. Afterward, no cleanup removes the blob
+   * while that record exists.
+   */
   async secure(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
     for (let uploads = 0; uploads <= MAX_UPLOADS; uploads++) {
       const result = await this.upload(digest, { ...options, renew: options.renew === true && uploads === 0 })
@@ -144,14 +154,14 @@ export class BucketBlobs {
     return (await Array.fromAsync(this.list(digest))).length > 0
   }
 
-  /** True if `secure` would have nothing to do. */
+  /** True if `ensureStored` would have nothing to do. */
   async isSecure(digest: string): Promise<boolean> {
     const { bucket, deletions } = this.#parts
-    for (const name of namesOf(digest, await deletions.read())) if (!(await bucket.stat(name))) return false
+    for (const name of requiredObjectNames(digest, await deletions.read())) if (!(await bucket.stat(name))) return false
     return true
   }
 
-  /** The objects of all blobs in the bucket, or of one. Other objects among them are left out. */
+  /** Lists the objects of all blobs, or of the blob `only`. Unrelated objects are skipped. */
   async *list(only?: string): AsyncIterable<BlobObject> {
     for await (const object of this.#parts.bucket.list(only === undefined ? 'blobs/sha256/' : blobName(only))) {
       const [, digest] = /\/([^/.]{64})(?:\.\d+)?$/.exec(object.name) ?? []
@@ -160,8 +170,8 @@ export class BucketBlobs {
   }
 
   /**
-   * Deletes those of `objects` that are not needed, and spares that have become redundant. `findNeeded` must read the records
-   * again. Returns the names of the deleted objects. Waits for a bucket that is down.
+   * Deletes the unneeded `objects` and redundant spares, and returns their names. `findNeeded` must read the records
+   * again. Waits for a bucket that is down.
    */
   async delete<T extends Pick<BlobObject, 'name' | 'digest'>>(
     objects: readonly T[],
@@ -191,7 +201,7 @@ export class BucketBlobs {
     await deletions.delete([name], async () => ((await bucket.stat(name))?.etag === etag ? [name] : []))
   }
 
-  /** Copies spares to the names that were just deleted, because older replicas read no others. */
+  /** Copies spares back to the main names that were just deleted, because older replicas do not read spares. */
   async #restore(digests: ReadonlySet<string>): Promise<void> {
     const { bucket } = this.#parts
     for (const only of digests.size > MAX_SINGLE_LISTINGS ? [undefined] : digests) {
@@ -214,10 +224,10 @@ export function isSpare({ name, digest }: Pick<BlobObject, 'name' | 'digest'>): 
 }
 
 /**
- * The objects that a blob needs: one whose deletion is not announced, and the usual one. In this order, so that a cleanup which
- * deletes the usual one afterward finds the spare.
+ * The objects that a blob needs: first a name whose deletion is not announced, then the main name. With this order, a
+ * cleanup that later deletes the main object finds the spare.
  */
-function namesOf(digest: string, announced: ReadonlySet<string>): Set<string> {
+function requiredObjectNames(digest: string, announced: ReadonlySet<string>): Set<string> {
   let name = blobName(digest)
   for (let spare = 1; announced.has(name); spare++) name = `${blobName(digest)}.${spare}`
   return new Set([name, blobName(digest)])

@@ -8,8 +8,8 @@ const FORMAT_OBJECT = 'format.json'
 const FORMAT = 1
 
 /**
- * Checks that a fleet can use a bucket: permissions, conditional writes, and the key. Leaves nothing behind. With `join`, an
- * unused bucket becomes that of this key.
+ * Checks that a fleet can use a bucket: permissions, conditional writes, and the key. Leaves no test objects behind.
+ * With `join`, it claims an unused bucket for this key.
  * @throws MirrorError `BUCKET_REFUSED` with the reason; `BUCKET_UNAVAILABLE`
  */
 export async function probeBucket(bucket: Bucket, keys: FleetKeys, { join }: { join: boolean }): Promise<void> {
@@ -35,7 +35,10 @@ export async function probeBucket(bucket: Bucket, keys: FleetKeys, { join }: { j
   if (signed.content !== FORMAT) throw unusable(bucket, 'a newer version of Terramirror wrote it; upgrade this one')
 }
 
-/** Makes a bucket that of this key, unless it has one. @throws MirrorError `BUCKET_REFUSED`, `BUCKET_UNAVAILABLE` */
+/**
+ * Binds an unclaimed bucket to the fleet's key.
+ * @throws MirrorError `BUCKET_REFUSED`, `BUCKET_UNAVAILABLE`
+ */
 export async function claimBucket(bucket: Bucket, keys: FleetKeys): Promise<void> {
   await bucket.write(FORMAT_OBJECT, keys.sign(FORMAT_OBJECT, { generation: 1, content: FORMAT }), {
     replaces: undefined,

@@ -5,13 +5,13 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { type Bucket, isBucketFailure } from './bucket.ts'
 
-/** How long a document waits for the bucket, if there is another way to respond. */
-const BRIEF_MS = 1_000
-/** After that has failed, documents do without the bucket for this long. */
+/** How long a metadata request waits for the bucket, if there is another way to respond. */
+const TRY_ONCE_TIMEOUT_MS = 1_000
+/** After `tryOnce` has failed, it skips the bucket for this long. */
 const PAUSE_MS = 5_000
-/** How long it waits if the response may be wrong or incomplete without the bucket. */
-const FIRM_MS = 5_000
-/** After that has failed, the bucket counts as down until it responds, or for this long after its last failure. */
+/** How long a metadata request waits if the response may be wrong or incomplete without the bucket. */
+const RETRY_WINDOW_MS = 5_000
+/** After `retryWithin` has failed, the bucket counts as down until it responds, or this long after the last failure. */
 const DOWN_MS = 30_000
 /** Enough for a bucket that has just come back. */
 const MIN_TRY_MS = 200
@@ -24,7 +24,7 @@ export interface BucketWaitsParts {
   readonly log: Log
 }
 
-/** The ways to wait for work with the bucket. Work continues when its caller stops waiting. */
+/** Timeouts and retries for work that uses the bucket. The work continues when its caller stops waiting. */
 export class BucketWaits {
   readonly #parts: BucketWaitsParts
   readonly #running = new Set<Promise<unknown>>()
@@ -36,13 +36,14 @@ export class BucketWaits {
   }
 
   /**
-   * For responses that can do without the bucket: one try of a second, behind a circuit breaker. Undefined if the bucket failed,
-   * was slow, or was not queried. @throws other errors of `work`, such as `BUCKET_RECORD_INVALID`
+   * For responses that do not require the bucket: one attempt of a second, behind a circuit breaker. Returns undefined
+   * if the bucket failed, was slow, or was skipped.
+   * @throws other errors of `work`, such as `BUCKET_RECORD_INVALID`
    */
   async briefly<T>(work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
     if (performance.now() < this.#pausedUntil) return undefined
     try {
-      return { value: await this.within(BRIEF_MS, work) }
+      return { value: await this.within(TRY_ONCE_TIMEOUT_MS, work) }
     } catch (error) {
       if (!isBucketFailure(error)) throw error
       this.#pausedUntil = performance.now() + PAUSE_MS
@@ -51,40 +52,43 @@ export class BucketWaits {
   }
 
   /**
-   * For responses that may be wrong or incomplete without the bucket: several tries within 5 seconds or `maxMs`. While the bucket
-   * is down, one short try. @throws as `within`
+   * For responses that may be wrong or incomplete without the bucket: retries for 5 seconds, or `maxMs` if that is
+   * shorter. While the bucket is down, it makes one short attempt.
+   * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
-  async firmly<T>(work: () => Promise<T>, maxMs = FIRM_MS): Promise<T> {
-    const over = new AbortController()
+  async firmly<T>(work: () => Promise<T>, maxMs = RETRY_WINDOW_MS): Promise<T> {
+    const finished = new AbortController()
     try {
       const value = await (performance.now() < this.#downUntil
         ? this.within(0, work)
-        : this.within(Math.min(maxMs, FIRM_MS), () => this.patiently(work, over.signal)))
+        : this.within(Math.min(maxMs, RETRY_WINDOW_MS), () => this.patiently(work, finished.signal)))
       this.#downUntil = 0
       return value
     } catch (error) {
       if (isBucketFailure(error)) this.#downUntil = performance.now() + DOWN_MS
       throw error
     } finally {
-      over.abort()
+      finished.abort()
     }
   }
 
   /**
-   * For documents that need the bucket: one try of `ms`. It gets at least a second, unless the bucket is already silent.
-   * @throws MirrorError `BUCKET_UNAVAILABLE`; what `work` throws
+   * For metadata requests that require the bucket: one attempt of `ms`. It gets at least a second, unless the bucket is
+   * already unresponsive.
+   * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
   within<T>(ms: number, work: () => Promise<T>): Promise<T> {
-    const limitMs = Math.ceil(Math.max(ms, BRIEF_MS - this.#parts.bucket.silentForMs(), MIN_TRY_MS))
+    const limitMs = Math.ceil(Math.max(ms, TRY_ONCE_TIMEOUT_MS - this.#parts.bucket.silentForMs(), MIN_TRY_MS))
     return untilAborted(this.#track(work()), AbortSignal.timeout(limitMs), () => this.#timedOut())
   }
 
   /**
-   * One try, for as long as the bucket responds. Gives up after `ms` of silence, at least a second, even if `work` is still queued
-   * behind other work. A late result is disposed of. @throws MirrorError `BUCKET_UNAVAILABLE`; what `work` throws
+   * Makes one attempt, for as long as the bucket responds. Gives up after `ms` (at least a second) without a response,
+   * even if `work` is still queued behind other work. A late result is disposed of.
+   * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
   async unlessSilent<T>(ms: number, work: () => Promise<T>): Promise<T> {
-    const limitMs = Math.max(ms, BRIEF_MS)
+    const limitMs = Math.max(ms, TRY_ONCE_TIMEOUT_MS)
     const running = this.#track(work())
     for (let leftMs = limitMs; leftMs > 0; leftMs = limitMs - this.#parts.bucket.silentForMs())
       if (await settledWithin(running, leftMs)) return await running
@@ -93,8 +97,8 @@ export class BucketWaits {
   }
 
   /**
-   * For archives, which clients wait for without a limit: repeats `work` while the bucket is unavailable, until the outage timeout.
-   * @throws what `work` throws last; the reason of the signal
+   * For archives, which clients wait for indefinitely: retries `work` while the bucket is unavailable.
+   * @throws the last error of `work`; the signal's abort reason
    */
   async patiently<T>(work: () => Promise<T>, signal = this.#parts.shutdown): Promise<T> {
     const { outageTimeoutMs } = this.#parts
@@ -105,7 +109,7 @@ export class BucketWaits {
         return await this.unlessSilent(end === undefined ? outageTimeoutMs : end - performance.now(), work)
       } catch (error) {
         if (!isMirrorError(error) || !error.is('BUCKET_UNAVAILABLE')) throw error
-        // The outage began with the silence, and the next try may be silent for as long.
+        // The outage began when the bucket stopped responding, and the next attempt may hang just as long.
         const { silentMs = 0 } = error.fields
         end ??= performance.now() - silentMs + outageTimeoutMs
         if (performance.now() + delayMs + silentMs > end) throw error
@@ -114,11 +118,11 @@ export class BucketWaits {
     }
   }
 
-  /** Lets work finish in the background. If it fails, the log says "could not" and `what`. */
-  later(what: string, work: Promise<unknown>): void {
+  /** If the work fails, this logs "could not" followed by `action`. */
+  later(action: string, work: Promise<unknown>): void {
     const { shutdown, log } = this.#parts
     this.#track(work).catch((err: unknown) => {
-      if (!shutdown.aborted) log.warn({ err }, `could not ${what}`)
+      if (!shutdown.aborted) log.warn({ err }, `could not ${action}`)
     })
   }
 
@@ -127,9 +131,9 @@ export class BucketWaits {
     while (this.#running.size > 0) await Promise.allSettled(this.#running)
   }
 
-  #timedOut(silence?: { silentMs: number }): MirrorError {
+  #timedOut(fields?: { silentMs: number }): MirrorError {
     const message = `the bucket ${this.#parts.bucket.name} did not respond in time; try again later`
-    return new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'read', ...silence })
+    return new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'read', ...fields })
   }
 
   #track<T>(work: Promise<T>): Promise<T> {

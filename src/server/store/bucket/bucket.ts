@@ -41,25 +41,32 @@ export interface MultipartUpload extends AsyncDisposable {
 export interface Bucket extends Disposable {
   /** `BUCKET/PREFIX` and the server, for messages. */
   readonly name: string
-  /** The time at the server, to a second, as of its last response: the one clock that all replicas share. Milliseconds since 1970. */
+  /**
+   * The server's time, accurate to a second and based on its last response. It is the only clock that all replicas
+   * share. Milliseconds since 1970.
+   */
   now(): number
   /** For how many milliseconds requests have been made without any response; 0 if the last one got a response. */
   silentForMs(): number
   /** A small object. Text beyond 32 MB is cut off. */
   read(name: string): Promise<{ readonly text: string; readonly etag: string } | undefined>
   /**
-   * Writes a small object if it still has the ETag `replaces`; without one, if it does not exist. Returns the new ETag, or
-   * undefined if the condition failed. That can also mean that a first try succeeded and its response was lost.
+   * Writes a small object if it still has the ETag `replaces`, or, without `replaces`, if it does not exist. Returns
+   * the new ETag, or undefined if the condition failed. Undefined can also mean that a first attempt succeeded and its
+   * response was lost.
    */
   write(name: string, text: string, condition: { readonly replaces: string | undefined }): Promise<string | undefined>
-  /** Passes a large object to `receive`, and returns its result; undefined if there is none. Also throws what `receive` throws. */
+  /**
+   * Passes a large object to `receive` and returns the result, or undefined if the object does not exist. Errors of
+   * `receive` propagate.
+   */
   download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined>
   /** Writes a large object, of up to 5 GB. No one sees it before it is complete. */
   upload(name: string, body: UploadSource): Promise<void>
   /** The caller disposes of the result. */
   beginUpload(name: string): Promise<MultipartUpload>
   stat(name: string): Promise<ObjectStat | undefined>
-  /** Succeeds also if there is none. `isRepeated`: an earlier request failed, and may still reach the server. */
+  /** Also succeeds for a missing object. `isRepeated`: an earlier request failed, and may still reach the server. */
   delete(name: string): Promise<{ readonly isRepeated: boolean }>
   /** All objects whose name begins with `prefix`. The newest ones may be missing. */
   list(prefix: string): AsyncIterable<ObjectStat>
@@ -70,15 +77,18 @@ export function isBucketFailure(error: unknown): error is MirrorError<'BUCKET_UN
   return isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
 }
 
-/** For `catch`: makes a failure of the bucket the result. @throws any other error */
+/**
+ * For `catch`: returns a bucket failure as the result.
+ * @throws any other error
+ */
 export function asBucketFailure(error: unknown): MirrorError {
   if (!isBucketFailure(error)) throw error
   return error
 }
 
-/** What the metrics count. Methods never throw. */
+/** Receives events for the metrics. Methods never throw. */
 export interface BucketObserver {
   requested(operation: string, result: 'answered' | 'unavailable' | 'refused'): void
-  /** An object was not what a replica wrote. */
+  /** An object failed verification. */
   rejected(kind: 'record' | 'blob'): void
 }

@@ -8,10 +8,10 @@ import { type SignedRecords, skipInvalid } from './signed-records.ts'
 const KEY = ['changes']
 const MAX_CHANGES = 1_000
 
-const Changes = z.array(z.object({ id: z.string(), topic: z.string(), name: z.string() }))
+const ChangesSchema = z.array(z.object({ id: z.string(), topic: z.string(), name: z.string() }))
 
-/** The name of a `begin` entry is this, as JSON. That of its `end` entry is the token. Older replicas skip both. */
-const Intent = z.object({ token: z.string(), topic: z.string(), names: z.array(z.string()) })
+/** A `begin` entry has this JSON as its name, and the matching `end` entry has the token. Older replicas skip both. */
+const IntentSchema = z.object({ token: z.string(), topic: z.string(), names: z.array(z.string()) })
 
 /** Brings this replica up to date with one kind of record. Both methods may run more often than needed. */
 export interface ChangeFollower {
@@ -22,16 +22,16 @@ export interface ChangeFollower {
 }
 
 /**
- * Tells all replicas which records an operator has changed. An entry is only a hint to read a record again, and the record says
- * what to do. So it does no harm to see an entry twice, or late.
+ * Notifies all replicas of the records that an operator has changed. An entry is only a hint to read a record again, so
+ * seeing an entry twice or late is harmless.
  */
 export class ChangeFeed {
   readonly #records: SignedRecords
   readonly #state: RecordStore
   readonly #followers = new Map<string, ChangeFollower>()
   readonly #unsent = new Set<{ topic: string; name: string }>()
-  /** Changes that have begun and not ended, by token, and how many polls have found them so. */
-  #unfinished = new Map<string, z.infer<typeof Intent> & { polls: number }>()
+  /** Changes that have begun but not ended, by token, with the number of polls since they were first seen. */
+  #unfinished = new Map<string, z.infer<typeof IntentSchema> & { polls: number }>()
   readonly #onLost: () => Promise<void>
   readonly #serial = new SerialByKey()
   /** The last entry that was handled. The state directory has it too, unless the disk is full. */
@@ -39,7 +39,7 @@ export class ChangeFeed {
   /** The ETag of the feed when it was last handled. */
   #handled: string | undefined
 
-  /** `state` keeps the position of this replica. `onLost` is called when the feed is gone, as from an emptied bucket. */
+  /** `state` stores this replica's position. `onLost` is called when the feed is gone, as in an emptied bucket. */
   constructor(records: SignedRecords, state: RecordStore, onLost: () => Promise<void>) {
     this.#onLost = onLost
     this.#records = records
@@ -67,7 +67,7 @@ export class ChangeFeed {
     }
   }
 
-  /** Call it after the records were written. This replica is told too. If the bucket fails, the next poll tries again. */
+  /** Call it after writing the records. It notifies this replica too. If the bucket fails, the next poll retries. */
   async announce(topic: string, names: readonly string[]): Promise<void> {
     for (const name of names) this.#unsent.add({ topic, name })
     await this.#send().catch((error: unknown) => {
@@ -75,10 +75,13 @@ export class ChangeFeed {
     })
   }
 
-  /** Creates the feed if there is none. It always has an entry, so that every replica notices when it is lost. @throws MirrorError `BUCKET_*` */
+  /**
+   * Creates the feed if it is missing. The feed always has an entry, so that every replica notices when it is lost.
+   * @throws MirrorError `BUCKET_*`
+   */
   async create(): Promise<void> {
     const first = [{ id: randomUUID(), topic: 'start', name: '' }]
-    await this.#records.update(KEY, Changes, (changes) => (changes ? undefined : first)).catch(skipInvalid)
+    await this.#records.update(KEY, ChangesSchema, (changes) => (changes ? undefined : first)).catch(skipInvalid)
   }
 
   /** Passes new entries to their followers. @throws MirrorError `BUCKET_*`, `STORAGE_*`; what followers throw */
@@ -91,7 +94,7 @@ export class ChangeFeed {
         await this.create()
       }
       if (etag === undefined || this.#handled !== etag)
-        await this.#handle((await this.#records.read(KEY, Changes).catch(skipInvalid)) ?? [])
+        await this.#handle((await this.#records.read(KEY, ChangesSchema).catch(skipInvalid)) ?? [])
       this.#handled = etag
       await this.#recheckUnfinished()
     })
@@ -106,7 +109,7 @@ export class ChangeFeed {
 
   async #append(entries: readonly { topic: string; name: string }[]): Promise<void> {
     const added = () => entries.map((entry) => ({ id: randomUUID(), ...entry }))
-    await this.#records.update(KEY, Changes, (changes = []) => [...changes, ...added()].slice(-MAX_CHANGES), {
+    await this.#records.update(KEY, ChangesSchema, (changes = []) => [...changes, ...added()].slice(-MAX_CHANGES), {
       repair: true,
     })
   }
@@ -121,18 +124,18 @@ export class ChangeFeed {
     }
   }
 
-  #noteUnfinished(changes: z.infer<typeof Changes>): void {
+  #trackUnfinished(changes: z.infer<typeof ChangesSchema>): void {
     const before = this.#unfinished
     this.#unfinished = new Map()
     for (const { topic, name } of changes) {
-      const intent = topic === 'begin' && Intent.parse(JSON.parse(name))
+      const intent = topic === 'begin' && IntentSchema.parse(JSON.parse(name))
       if (intent) this.#unfinished.set(intent.token, before.get(intent.token) ?? { ...intent, polls: 0 })
       if (topic === 'end') this.#unfinished.delete(name)
     }
   }
 
-  async #handle(changes: z.infer<typeof Changes>): Promise<void> {
-    this.#noteUnfinished(changes)
+  async #handle(changes: z.infer<typeof ChangesSchema>): Promise<void> {
+    this.#trackUnfinished(changes)
     const position = this.#position ?? (await this.#state.get(KEY))
     const index = changes.findIndex(({ id }) => id === position)
     if (index >= 0) {

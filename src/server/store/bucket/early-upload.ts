@@ -10,14 +10,14 @@ const POLL_MS = 25
 
 /** A blob that is still being written. */
 export interface GrowingBlob {
-  /** What it should turn out to be. */
+  /** The expected digest. */
   readonly digest: string
   readonly size: number
   /** The upload disposes of it. */
   readonly reader: BlobReader
 }
 
-/** Uploads a blob in parts while it arrives. No one sees it in the bucket before `complete`, and wrong bytes never. */
+/** Uploads a blob in parts while it downloads. It appears in the bucket after `complete`, if its digest matches. */
 export class EarlyUpload implements Disposable {
   readonly #blob: GrowingBlob
   /** True for `complete`, false for a disposal before it. */
@@ -33,8 +33,9 @@ export class EarlyUpload implements Disposable {
   }
 
   /**
-   * Call it when the blob is whole and accepted. Does nothing if the parts are not the blob, because its download started again.
-   * `onBytes` gets the size of each remaining chunk. @throws MirrorError `BUCKET_*`, `STORAGE_FAILED`
+   * Call it when the blob is complete and accepted. Does nothing if the parts do not match the blob because its
+   * download restarted. `onBytes` gets the size of each remaining chunk.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_FAILED`
    */
   complete(onBytes?: (count: number) => void): Promise<void> {
     this.#onBytes = onBytes
@@ -70,7 +71,7 @@ export class EarlyUpload implements Disposable {
     if (hash.digest('hex') === digest && (await this.#decision.promise)) await upload.complete()
   }
 
-  /** False if it will never come. The download has its own time limits, and ends this wait. */
+  /** False if the byte will never arrive. The download has its own timeouts, and ends this wait. */
   async #waitForByte(position: number): Promise<boolean> {
     for (let state = this.#state; state !== 'dropped'; state = this.#state) {
       if ((await this.#blob.reader.read(Buffer.alloc(1), position, 1)) > 0) return true

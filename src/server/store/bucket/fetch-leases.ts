@@ -8,11 +8,13 @@ const MAX_WAIT_MS = 10 * 60_000
 const MIN_POLL_MS = 40
 const MAX_POLL_MS = 500
 
-/** What a replica wants to fetch. */
 export interface LeaseRequest {
   /** Looks for the result of another replica; true if nothing has to be fetched any more. */
   readonly isDone: () => Promise<boolean>
-  /** Bytes so far. If the number stops changing, others take over. Without it, they wait as long as the holder is alive. */
+  /**
+   * The bytes transferred so far. If the number stops changing, another replica takes over. Without `progress`,
+   * replicas wait as long as the holder is alive.
+   */
   readonly progress?: () => number
   readonly signal: AbortSignal
 }
@@ -24,8 +26,9 @@ export interface FetchLeasesParts {
 }
 
 /**
- * Lets one replica fetch something while the others wait for it. Leases only save requests to origins: nothing goes wrong if two
- * replicas have the same one, so they are not signed. Each replica measures silence on its own monotonic clock.
+ * Lets one replica fetch an item while the others wait. Leases only save requests to origins. It is harmless if two
+ * replicas hold the same lease, so leases are not signed. Each replica detects missed heartbeats on its own monotonic
+ * clock.
  */
 export class FetchLeases {
   readonly #parts: FetchLeasesParts
@@ -36,20 +39,20 @@ export class FetchLeases {
   }
 
   /**
-   * Waits until the work is done, and returns undefined; or until this replica has to do it, and returns the lease. The caller
-   * disposes of that when its result is in the bucket. `digest` identifies the work.
-   * @throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED`; what `isDone` throws; the reason of the signal
+   * Waits until the work is done (returns undefined) or this replica has to do it (returns the lease). The caller
+   * disposes of the lease when its result is in the bucket. `digest` identifies the work.
+   * @throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED`; the errors of `isDone`; the signal's abort reason
    */
   async acquire(digest: string, { isDone, progress, signal }: LeaseRequest): Promise<Disposable | undefined> {
     const name = `leases/${digest}`
     const owner = randomUUID()
-    const describe = (beat: number): string => JSON.stringify({ owner, beat, bytes: progress?.() })
+    const formatLease = (beat: number): string => JSON.stringify({ owner, beat, bytes: progress?.() })
     const end = performance.now() + MAX_WAIT_MS
     while (performance.now() < end) {
       if (await isDone()) return undefined
-      const vacancy = await this.#waitForVacancy(name, { owner, end, signal })
-      if (vacancy === 'released') continue
-      const taking = this.#take(name, vacancy, describe)
+      const condition = await this.#waitUntilAvailable(name, { owner, end, signal })
+      if (condition === 'released') continue
+      const taking = this.#tryAcquire(name, condition, formatLease)
       using lease = new DisposableStack()
       lease.defer(
         () =>
@@ -75,48 +78,51 @@ export class FetchLeases {
     return new DisposableStack()
   }
 
-  /** Gives all leases back. Never rejects. */
+  /** Never rejects. */
   async releaseAll(): Promise<void> {
     for (const released of this.#own.keys()) released.abort()
     await Promise.all(this.#own.values())
   }
 
-  /** The condition on which the lease may be written; `released` if its holder gave it back meanwhile. */
-  async #waitForVacancy(
+  /** Returns the condition for writing the lease, or `released` if its holder released it meanwhile. */
+  async #waitUntilAvailable(
     name: string,
     { owner, end, signal }: { owner: string; end: number; signal: AbortSignal },
   ): Promise<{ replaces: string | undefined } | 'released'> {
     const { bucket, takeoverAfterMs, log } = this.#parts
-    const [silentFor, stalledFor] = [unchangedFor(), unchangedFor()]
+    const [unrenewedFor, stalledFor] = [createUnchangedTimer(), createUnchangedTimer()]
     for (let polls = 0; ; polls++) {
       signal.throwIfAborted()
-      const askedAt = performance.now()
+      const requestedAt = performance.now()
       const lease = await bucket.read(name)
       if (lease === undefined) return polls === 0 ? { replaces: undefined } : 'released'
       // Our own write succeeded, but its response was lost.
       if (lease.text.includes(owner)) return { replaces: lease.etag }
-      const isSilent = silentFor(lease.etag, askedAt) > takeoverAfterMs
+      const isExpired = unrenewedFor(lease.etag, requestedAt) > takeoverAfterMs
       const isStalled =
         lease.text.includes('"bytes"') &&
-        stalledFor(lease.text.replace(/"beat":\d+/, ''), askedAt) > 3 * takeoverAfterMs
-      if (isSilent || isStalled || askedAt > end) {
+        stalledFor(lease.text.replace(/"beat":\d+/, ''), requestedAt) > 3 * takeoverAfterMs
+      if (isExpired || isStalled || requestedAt > end) {
         log.warn({ lease: name }, 'taking over a download that another replica did not finish')
         return { replaces: lease.etag }
       }
       // The slower the bucket responds, the less often it is queried.
-      const pauseMs = Math.min(MAX_POLL_MS, MIN_POLL_MS * 1.15 ** polls) + 2 * (performance.now() - askedAt)
+      const pauseMs = Math.min(MAX_POLL_MS, MIN_POLL_MS * 1.15 ** polls) + 2 * (performance.now() - requestedAt)
       await sleep(pauseMs * (0.8 + 0.4 * Math.random()))
     }
   }
 
-  /** Writes a lease and renews it until the result is disposed of, then deletes it. Undefined if another replica was first. */
-  async #take(
+  /**
+   * Writes a lease and renews it until the result is disposed of, then deletes it. Returns undefined if another replica
+   * was first.
+   */
+  async #tryAcquire(
     name: string,
-    vacancy: { replaces: string | undefined },
-    describe: (beat: number) => string,
+    condition: { replaces: string | undefined },
+    formatLease: (beat: number) => string,
   ): Promise<Disposable | undefined> {
     const { bucket, takeoverAfterMs } = this.#parts
-    const firstEtag = await bucket.write(name, describe(0), vacancy)
+    const firstEtag = await bucket.write(name, formatLease(0), condition)
     if (firstEtag === undefined) return undefined
     const released = new AbortController()
     const renew = async (): Promise<void> => {
@@ -127,7 +133,7 @@ export class FetchLeases {
         beat++
       ) {
         const replaces: string = etag
-        etag = await bucket.write(name, describe(beat), { replaces }).catch(() => replaces)
+        etag = await bucket.write(name, formatLease(beat), { replaces }).catch(() => replaces)
         if (etag === undefined) return
       }
       // If this fails, the others take the lease over.
@@ -141,11 +147,11 @@ export class FetchLeases {
   }
 }
 
-/** Tells for how many milliseconds a value has certainly been the same: a slow response does not count as silence. */
-function unchangedFor(): (value: string, askedAt: number) => number {
+/** Measures the minimum time that a value has been unchanged, in milliseconds. Slow responses do not add to it. */
+function createUnchangedTimer(): (value: string, requestedAt: number) => number {
   let last: { value: string; since: number } | undefined
-  return (value, askedAt) => {
+  return (value, requestedAt) => {
     if (last?.value !== value) last = { value, since: performance.now() }
-    return askedAt - last.since
+    return requestedAt - last.since
   }
 }

@@ -2,7 +2,6 @@ import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto'
 
 type Keys = readonly [string, ...string[]]
 
-/** What a signed object says. */
 export interface Signed {
   /** Grows with each write under one name. */
   readonly generation: number
@@ -35,7 +34,7 @@ export class FleetKeys {
     return [derive(first), ...others.map(derive)]
   }
 
-  /** The text of the object `name`. */
+  /** Returns the signed text to store in the object `name`. */
   sign(name: string, { generation, content }: Signed): string {
     const signed = JSON.stringify({ generation, content })
     const [key] = this.#recordKeys
@@ -44,9 +43,11 @@ export class FleetKeys {
 
   /** Undefined unless a replica wrote this text under this name. */
   verify(name: string, text: string): Signed | undefined {
-    const [, stated, signed] = ENVELOPE.exec(text) ?? []
-    if (stated === undefined || signed === undefined) return undefined
-    const isValid = this.#recordKeys.some((key) => timingSafeEqual(hmac(key, name, signed), Buffer.from(stated, 'hex')))
+    const [, signature, signed] = ENVELOPE.exec(text) ?? []
+    if (signature === undefined || signed === undefined) return undefined
+    const isValid = this.#recordKeys.some((key) =>
+      timingSafeEqual(hmac(key, name, signed), Buffer.from(signature, 'hex')),
+    )
     return isValid ? JSON.parse(signed) : undefined
   }
 }

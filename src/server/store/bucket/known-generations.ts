@@ -3,7 +3,7 @@ import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 
-/** The newest generation of each record that this replica has seen in the bucket. It survives restarts with the state directory. */
+/** The newest generation of each bucket record that this replica has seen. Persisted in the state directory. */
 export class KnownGenerations {
   readonly #state: RecordStore
   readonly #log: Log
@@ -21,7 +21,10 @@ export class KnownGenerations {
     return typeof known === 'number' ? known : 0
   }
 
-  /** Does nothing if a newer one is known. On a full disk it is kept in memory. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Does nothing if a newer generation is known. On a full disk, it updates only memory.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   raise(key: RecordKey, generation: number): Promise<void> {
     const name = key.join('\0')
     return this.#serial.run(name, async () => {

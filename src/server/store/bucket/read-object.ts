@@ -4,12 +4,12 @@ import type { Bucket } from './bucket.ts'
 
 /** The bytes of a large object; none if there is no such object. @throws MirrorError `BUCKET_*` while they are read */
 export async function* readObject(bucket: Bucket, name: string): AsyncIterable<Buffer> {
-  const pieces = new PassThrough()
+  const chunks = new PassThrough()
   bucket
-    .download(name, ({ bytes }) => pipeline(bytes, pieces))
+    .download(name, ({ bytes }) => pipeline(bytes, chunks))
     .then(
-      () => pieces.end(),
-      (error: Error) => pieces.destroy(error),
+      () => chunks.end(),
+      (error: Error) => chunks.destroy(error),
     )
-  yield* pieces
+  yield* chunks
 }

@@ -22,10 +22,15 @@ import { createS3Client, type S3Location } from './s3-client.ts'
 import { S3Dialect } from './s3-dialect.ts'
 import { explainS3Error, ifAbsent, ifOvertaken, type Operation, type SdkError, unavailable } from './s3-error.ts'
 
-/** The longest silence in a request. SeaweedFS takes up to 18 seconds to decide between writers of one object. */
-const SILENCE_MS: Readonly<Record<Operation, number>> = { read: 10_000, list: 10_000, delete: 10_000, write: 30_000 }
+/** SeaweedFS takes up to 18 seconds to decide between concurrent writers of one object. */
+const IDLE_TIMEOUT_MS: Readonly<Record<Operation, number>> = {
+  read: 10_000,
+  list: 10_000,
+  delete: 10_000,
+  write: 30_000,
+}
 /** Leaves time for a pause that the server requests. */
-const MIN_SILENCE_MS = 2_000
+const MIN_IDLE_TIMEOUT_MS = 2_000
 const MAX_TEXT_BYTES = 32_000_000
 /** A page has 1,000 objects. */
 const MAX_PAGES = 1_000
@@ -39,7 +44,7 @@ interface Request {
 
 interface S3Options {
   readonly observer?: BucketObserver
-  /** Shortens the time that a request waits for a silent server. */
+  /** Shortens the time that a request waits for an unresponsive server. */
   readonly maxSilenceMs?: number
 }
 
@@ -54,14 +59,14 @@ class S3Bucket implements Bucket {
   readonly #bucket: string
   readonly #prefix: string
   readonly #observer: BucketObserver | undefined
-  readonly #maxSilenceMs: number
+  readonly #maxIdleMs: number
   readonly #encryption: Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>
   readonly #dialect = new S3Dialect()
   readonly #closed = new AbortController()
   /** The server's time minus `performance.now()`. */
   #clockOffset: number | undefined
   /** When the first request since the last sign of life started. */
-  #silentSince: number | undefined
+  #unresponsiveSince: number | undefined
 
   constructor(location: S3Location, { observer, maxSilenceMs = Infinity }: S3Options) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
@@ -73,11 +78,11 @@ class S3Bucket implements Bucket {
     this.#prefix = directories.map((directory) => `${directory}/`).join('')
     this.#encryption = { ServerSideEncryption: encryption, SSEKMSKeyId: kmsKeyId }
     this.#observer = observer
-    this.#maxSilenceMs = Math.max(maxSilenceMs, MIN_SILENCE_MS)
+    this.#maxIdleMs = Math.max(maxSilenceMs, MIN_IDLE_TIMEOUT_MS)
     client.middlewareStack.add(
       (next) => async (request) => {
         const output = await next(request)
-        this.#silentSince = undefined
+        this.#unresponsiveSince = undefined
         const date = Date.parse((output.response as { headers: Record<string, string> }).headers.date ?? '')
         if (!Number.isNaN(date)) this.#setClock(date - performance.now())
         return output
@@ -91,7 +96,7 @@ class S3Bucket implements Bucket {
   }
 
   silentForMs(): number {
-    return this.#silentSince === undefined ? 0 : performance.now() - this.#silentSince
+    return this.#unresponsiveSince === undefined ? 0 : performance.now() - this.#unresponsiveSince
   }
 
   read(name: string): Promise<{ text: string; etag: string } | undefined> {
@@ -154,7 +159,7 @@ class S3Bucket implements Bucket {
       },
       [Symbol.asyncDispose]: async () => {
         const abort = new AbortMultipartUploadCommand(upload)
-        // What is left, also after a crash, is for a lifecycle rule.
+        // A lifecycle rule has to delete any parts that remain, as after a crash.
         if (!isComplete) await this.#request('delete', (request) => client.send(abort, request)).catch(() => undefined)
       },
     }
@@ -165,7 +170,13 @@ class S3Bucket implements Bucket {
     const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ifAbsent))
     if (found === undefined) return undefined
     const { ETag: etag = '', ContentLength: size = 0, VersionId = 'null' } = found
-    return { name, etag, size, modifiedAt: this.#timeOf(found), ...(VersionId !== 'null' && { isVersioned: true }) }
+    return {
+      name,
+      etag,
+      size,
+      modifiedAt: this.#getModifiedAt(found),
+      ...(VersionId !== 'null' && { isVersioned: true }),
+    }
   }
 
   async delete(name: string): Promise<{ isRepeated: boolean }> {
@@ -187,7 +198,7 @@ class S3Bucket implements Bucket {
           : this.#client.send(new ListObjectsCommand({ ...where, Marker }), request),
       )
       for (const { Key = '', ETag = '', Size = 0, ...rest } of page.Contents ?? [])
-        yield { name: Key.slice(this.#prefix.length), etag: ETag, size: Size, modifiedAt: this.#timeOf(rest) }
+        yield { name: Key.slice(this.#prefix.length), etag: ETag, size: Size, modifiedAt: this.#getModifiedAt(rest) }
       if (!page.IsTruncated) return
       next = page.NextContinuationToken
       // Older Ceph and Huawei OBS know only the first version of listing, which continues after a key.
@@ -234,13 +245,13 @@ class S3Bucket implements Bucket {
 
   async #request<T>(operation: Operation, send: (request: Request) => Promise<T>, leaving?: AbortSignal): Promise<T> {
     const ended = new AbortController()
-    const silentMs = Math.min(SILENCE_MS[operation], this.#maxSilenceMs)
+    const silentMs = Math.min(IDLE_TIMEOUT_MS[operation], this.#maxIdleMs)
     const timer = setTimeout(() => ended.abort(), silentMs)
     const abortSignal = AbortSignal.any([ended.signal, this.#closed.signal, ...(leaving ? [leaving] : [])])
     const restartLimit = (): void => void timer.refresh()
     const onChunk = (): void => {
       restartLimit()
-      this.#silentSince = undefined
+      this.#unresponsiveSince = undefined
     }
     async function* watch(bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
       for await (const chunk of bytes) {
@@ -249,22 +260,22 @@ class S3Bucket implements Bucket {
       }
     }
     let hasCredentials = false
-    this.#silentSince ??= performance.now()
+    this.#unresponsiveSince ??= performance.now()
     try {
-      // The SDK caches credentials. Getting them first tells the errors of STS from those of S3.
+      // The SDK caches credentials. Getting them first distinguishes STS errors from S3 errors.
       await untilAborted(this.#client.config.credentials(), abortSignal)
       hasCredentials = true
       const result = await untilAborted(send({ abortSignal, restartLimit, watch }), abortSignal)
       this.#observer?.requested(operation, 'answered')
       return result
     } catch (error) {
-      const isSilent = ended.signal.aborted
-      if (!isSilent) this.#silentSince = undefined
+      const isTimedOut = ended.signal.aborted
+      if (!isTimedOut) this.#unresponsiveSince = undefined
       ended.abort()
       leaving?.throwIfAborted()
       if (isMirrorError(error)) throw error
       const step = hasCredentials ? operation : 'getting credentials'
-      const explained = isSilent
+      const explained = isTimedOut
         ? unavailable(this.name, `${step}: no response in time`, { operation, silentMs })
         : explainS3Error(error as SdkError, { bucket: this.name, operation, hasCredentials })
       this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable')
@@ -274,13 +285,16 @@ class S3Bucket implements Bucket {
     }
   }
 
-  /** A `Date` header is rounded down and takes time to arrive, so the highest estimate is the best, unless the clock was set back. */
+  /**
+   * A `Date` header is rounded down and takes time to arrive. So the highest estimate is the best, unless the clock was
+   * set back.
+   */
   #setClock(offset: number): void {
     const behindMs = (this.#clockOffset ?? Number.NEGATIVE_INFINITY) - offset
-    if (behindMs < 0 || behindMs > SILENCE_MS.write) this.#clockOffset = offset
+    if (behindMs < 0 || behindMs > IDLE_TIMEOUT_MS.write) this.#clockOffset = offset
   }
 
-  #timeOf({ LastModified }: { LastModified?: Date | undefined }): number {
+  #getModifiedAt({ LastModified }: { LastModified?: Date | undefined }): number {
     return LastModified?.getTime() ?? this.now()
   }
 

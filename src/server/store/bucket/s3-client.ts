@@ -6,7 +6,7 @@ import type { SecureContext } from 'node:tls'
 import { S3Client } from '@aws-sdk/client-s3'
 import { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS, NODE_REGION_CONFIG_OPTIONS } from '@smithy/core/config'
 
-/** Only requests for credentials get this far, because those to the bucket have shorter limits. */
+/** Only requests for credentials can reach this timeout, because bucket requests have shorter timeouts. */
 const SOCKET_TIMEOUT_MS = 40_000
 /** The SDK's default of 50 sockets would let leases and records wait behind archives. */
 const AGENT_OPTIONS = { keepAlive: true, maxSockets: 512 }
@@ -19,7 +19,10 @@ export interface S3Network {
   readonly trust?: () => SecureContext
 }
 
-/** Where a bucket is. The SDK finds the credentials: environment, profile, web identity, or the role of the pod or machine. */
+/**
+ * The SDK finds the credentials itself: in the environment, a profile, a web identity, or the role of the pod or
+ * machine.
+ */
 export interface S3Location {
   /** `BUCKET` or `BUCKET/PREFIX`. */
   readonly bucket: string

@@ -12,7 +12,7 @@ export class S3Dialect {
   #needsChecksum = false
   #etagForm: 'as given' | 'unquoted' | undefined
 
-  /** Sends an upload, and repeats it if the server requests a checksum or a pause. `read` returns the content from its start. */
+  /** Sends an upload, and retries if the server requests a checksum or a pause. `read` restarts the content. */
   async upload<T>(
     read: () => Iterable<string> | AsyncIterable<Uint8Array>,
     send: (checksum: { ContentMD5?: string }) => Promise<T>,
@@ -32,8 +32,8 @@ export class S3Dialect {
   }
 
   /**
-   * Sends a write with `If-Match`; undefined if the condition failed. Ceph RGW and DigitalOcean Spaces match an ETag only without
-   * its quotes, so both forms are tried until one has succeeded.
+   * Sends a write with `If-Match`, and returns undefined if the condition failed. Ceph RGW and DigitalOcean Spaces
+   * match only an unquoted ETag, so both forms are tried until one has succeeded.
    */
   async ifMatch<T>(etag: string, send: (etag: string) => Promise<T | undefined>): Promise<T | undefined> {
     const forms = { 'as given': etag, unquoted: etag.replace(/^(?:W\/)?"(.*)"$/, '$1') }

@@ -8,10 +8,9 @@ const PERMISSIONS = {
   list: 's3:ListBucket',
 }
 
-/** The kinds of requests to a bucket. */
 export type Operation = keyof typeof PERMISSIONS
 
-/** Errors of S3, KMS and STS with a 4xx status that another try may not get. */
+/** The 4xx errors of S3, KMS and STS that are worth a retry. */
 const TRANSIENT =
   /Throttl|SlowDown|TooManyRequests|RequestLimitExceeded|RequestTime|IncompleteBody|OperationAborted|IDPCommunication/
 
@@ -28,7 +27,6 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 const SECRET_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
 const MAX_TEXT_LENGTH = 600
 
-/** What the SDK throws. */
 export interface SdkError {
   readonly name?: string
   readonly code?: string
@@ -49,18 +47,21 @@ export function ifAbsent(error: SdkError): undefined {
   if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error
 }
 
-/** Turns the error of a failed condition into undefined. AWS returns 409 for a concurrent write. @throws any other error */
+/**
+ * Turns a failed precondition into undefined. AWS returns 409 for a concurrent write.
+ * @throws any other error
+ */
 export function ifOvertaken(error: SdkError): undefined {
   const status = error.$metadata?.httpStatusCode
   if (status !== 409 && status !== 412) ifAbsent(error)
 }
 
-/** True if the server wants a checksum with each upload, as AWS does for a bucket with Object Lock. */
+/** True if the server requires a checksum with each upload, as AWS does for a bucket with Object Lock. */
 export function lacksChecksum({ $metadata, name, message }: SdkError): boolean {
   return $metadata?.httpStatusCode === 400 && /content-?md5|checksum|object.?lock/i.test(`${name} ${message}`)
 }
 
-/** Explains an error of the SDK, with the server's own text. The error is not attached, because its fields can quote credentials. */
+/** Explains an SDK error, with the server's own text. The error is not attached, because it can quote credentials. */
 export function explainS3Error(error: SdkError, request: FailedRequest): MirrorError {
   const { bucket, operation, hasCredentials } = request
   const cause = `${hasCredentials ? operation : 'getting credentials'}: ${describe(error)}`
@@ -70,20 +71,24 @@ export function explainS3Error(error: SdkError, request: FailedRequest): MirrorE
     : new MirrorError('BUCKET_REFUSED', `cannot use the bucket ${bucket} (${cause}); ${remedy}`, { operation })
 }
 
-/** The error for a request that another try may get through. */
+/** The error for a request that may succeed if it is retried. */
 export function unavailable(
   bucket: string,
   cause: string,
-  facts: { operation: string; silentMs?: number },
+  fields: { operation: string; silentMs?: number },
 ): MirrorError<'BUCKET_UNAVAILABLE'> {
-  return new MirrorError('BUCKET_UNAVAILABLE', `the bucket ${bucket} is unavailable (${cause}); try again later`, facts)
+  return new MirrorError(
+    'BUCKET_UNAVAILABLE',
+    `the bucket ${bucket} is unavailable (${cause}); try again later`,
+    fields,
+  )
 }
 
 function describe({ name = 'Error', code, message = '', $metadata }: SdkError): string {
   const status = $metadata?.httpStatusCode ?? 0
   // The SDK makes this message up for a response without a body.
-  const said = message === 'UnknownError' ? '' : `: ${message}`
-  let text = status < 300 ? (code ?? (message || name)) : `${status} ${name}${said}`
+  const detail = message === 'UnknownError' ? '' : `: ${message}`
+  let text = status < 300 ? (code ?? (message || name)) : `${status} ${name}${detail}`
   for (const secret of SECRET_VARIABLES.map((variable) => process.env[variable]))
     if (secret) text = text.replaceAll(secret, '[redacted]')
   return text

@@ -14,12 +14,12 @@ import type { FleetKeys } from './fleet-keys.ts'
 import { KnownGenerations } from './known-generations.ts'
 import { SignedRecords } from './signed-records.ts'
 
-/** How long a replica that stops tries to give its leases back. */
+/** How long a stopping replica tries to release its leases. */
 const RELEASE_MS = 4_000
-/** How long a replica that starts waits for a silent bucket. */
+/** How long a starting replica waits for an unresponsive bucket. */
 const JOIN_MS = 3_000
 
-/** Work that only makes up for what the change feed missed runs once in this many intervals: every 10 minutes by default. */
+/** Scans that only catch what the change feed missed run once in this many intervals: every 10 minutes by default. */
 const INTERVALS_PER_SCAN = 120
 
 /** The intervals of a fleet, in milliseconds, as the configuration names them. */
@@ -38,7 +38,10 @@ export interface SharedStoreParts extends Omit<BucketBlobsParts, 'deletions' | '
   readonly shutdown: AbortSignal
 }
 
-/** Everything that the replicas of a fleet share. Independent of Terraform. The opener disposes of it, after `shutdown` has fired. */
+/**
+ * All state that the replicas of a fleet share. It knows nothing about Terraform. Its creator disposes of it after
+ * `shutdown` has fired.
+ */
 export class SharedStore implements AsyncDisposable {
   readonly bucket: Bucket
   readonly keys: FleetKeys
@@ -72,7 +75,8 @@ export class SharedStore implements AsyncDisposable {
   }
 
   /**
-   * Checks the bucket at the start. A replica also starts during an outage; it then writes no record until the check has passed.
+   * Checks the bucket at startup. A replica also starts during an outage, but writes no record until the check has
+   * passed.
    * @throws MirrorError `BUCKET_REFUSED`
    */
   async join(): Promise<void> {
@@ -85,10 +89,10 @@ export class SharedStore implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` now, and again after each pause, until the process stops. A failure is retried after `syncEvery` at the latest, and
-   * logged once as "could not" and `what`.
+   * Runs `work` now and after each pause, until the process stops. A failure is retried within `syncEvery`, and logged
+   * once as "could not" followed by `action`.
    */
-  repeat(what: string, pauseMs: number, work: () => Promise<void>): void {
+  repeat(action: string, pauseMs: number, work: () => Promise<void>): void {
     const { shutdown: signal, log } = this.#parts
     const retryMs = Math.min(pauseMs, this.timing.syncEvery)
     const loop = async (): Promise<void> => {
@@ -96,10 +100,10 @@ export class SharedStore implements AsyncDisposable {
       do {
         try {
           await work()
-          if (isFailing) log.info(`can ${what} again`)
+          if (isFailing) log.info(`can ${action} again`)
           isFailing = false
         } catch (err) {
-          if (!isFailing && !signal.aborted) log.warn({ err }, `could not ${what}`)
+          if (!isFailing && !signal.aborted) log.warn({ err }, `could not ${action}`)
           isFailing = true
         }
       } while (await sleep(isFailing ? retryMs : pauseMs, true, { signal }).catch(() => false))

@@ -21,7 +21,7 @@ export interface SignedRecordsParts {
   readonly log: Log
 }
 
-/** A name in the bucket. Anyone who can write to the bucket can add one: only `read` shows that it is a record. */
+/** An entry in a listing. Anyone who can write to the bucket can add one, so only `read` shows that it is valid. */
 export interface ListedRecord {
   readonly key: RecordKey
   /** Changes with every write. */
@@ -39,18 +39,17 @@ export interface RecordState {
 
 interface Found<T> {
   readonly etag?: string
-  /** The newest one that is known. */
+  /** The newest known generation. */
   readonly generation: number
   readonly content?: T
   readonly problem?: MirrorError
 }
 
 /**
- * JSON records in the bucket, signed with the key of the fleet. A record that was altered, moved to another name, or replaced
- * with an older state than this replica has seen is reported and never counts as absent. Deleting needs no key, so absence must
- * never be an instruction: write a record that says "removed" instead.
- *
- * Every method makes one try, and throws MirrorError `BUCKET_UNAVAILABLE` or `BUCKET_REFUSED`.
+ * JSON records in the bucket, signed with the fleet's key. A record that was altered, renamed, or rolled back to an
+ * older state than this replica has seen is reported, and never counts as absent.
+ * Deleting needs no key, so absence must never be an instruction: write a record that says "removed" instead.
+ * Every method makes one attempt, and throws MirrorError `BUCKET_UNAVAILABLE` or `BUCKET_REFUSED`.
  */
 export class SignedRecords {
   /** Called after each write of `update`. */
@@ -75,10 +74,10 @@ export class SignedRecords {
   }
 
   /**
-   * Creates or changes a record atomically, and returns what it is afterwards. `change` returns undefined to leave it as it is.
-   * After a conflict `change` runs again, possibly on its own result. With `repair`, an invalid record counts as absent: use it
-   * only for what an operator decided.
-   * @throws MirrorError `BUCKET_RECORD_INVALID`; what `change` throws
+   * Creates or changes a record atomically, and returns the result. `change` returns undefined to leave the record
+   * unchanged. After a conflict, `change` runs again, possibly on its own result. With `repair`, an invalid record
+   * counts as absent: use it only for an operator's decisions.
+   * @throws MirrorError `BUCKET_RECORD_INVALID`; the errors of `change`
    */
   async update<T>(
     key: RecordKey,
@@ -94,7 +93,7 @@ export class SignedRecords {
       const content = await change(found.content)
       if (content === undefined) return found.content
       await assertUsable()
-      // With the time, a record that was deleted and created again is newer than all its earlier states.
+      // Using the time makes a deleted and recreated record newer than all its earlier states.
       const generation = Math.max(found.generation + 1, bucket.now())
       const etag = await bucket.write(name, keys.sign(name, { generation, content }), { replaces: found.etag })
       if (etag !== undefined) {
@@ -126,7 +125,7 @@ export class SignedRecords {
     return Array.fromAsync(this.scan(prefix))
   }
 
-  /** As `list`, with one page in memory at a time. */
+  /** Like `list`, with one page in memory at a time. */
   async *scan(prefix: RecordKey): AsyncIterable<ListedRecord> {
     for await (const { name, etag } of this.#parts.bucket.list(
       prefix.length === 0 ? '' : `${recordDirectory(prefix)}/`,
@@ -136,7 +135,7 @@ export class SignedRecords {
     }
   }
 
-  /** Succeeds also if there is none. */
+  /** Also succeeds if the record does not exist. */
   async delete(key: RecordKey): Promise<void> {
     await this.#parts.bucket.delete(recordFile(key))
   }
@@ -155,17 +154,17 @@ export class SignedRecords {
   async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
     const { bucket, keys, known } = this.#parts
     const name = recordFile(key)
-    // Before the request: a write that ends while it runs must not make its response look outdated.
+    // Get this first, so that a write that finishes during the request does not make the response look outdated.
     const generation = await known.get(key)
     const found = await bucket.read(name)
     if (found === undefined) return { generation }
     const { etag } = found
-    const refuse = (reason: string): Found<T> => ({ etag, generation, problem: this.#report(name, reason) })
+    const reject = (reason: string): Found<T> => ({ etag, generation, problem: this.#report(name, reason) })
     const signed = keys.verify(name, found.text)
-    if (signed === undefined) return refuse('it was altered, moved from another name, or signed with another key')
-    if (signed.generation < generation) return refuse('it is older than one that this replica has seen')
+    if (signed === undefined) return reject('it was altered, moved from another name, or signed with another key')
+    if (signed.generation < generation) return reject('it is older than one that this replica has seen')
     const parsed = schema.safeParse(signed.content)
-    if (!parsed.success) return refuse('this version of Terramirror cannot read it')
+    if (!parsed.success) return reject('this version of Terramirror cannot read it')
     if (remember) await known.raise(key, signed.generation)
     return { etag, generation: signed.generation, content: parsed.data }
   }

@@ -4,8 +4,8 @@ import { type DurableDirectories, syncDirectory } from './durable-directories.ts
 import { TempFile } from './temp-file.ts'
 
 /**
- * Writes or replaces a file atomically and durably: after a crash, either the old or the new content is complete. Creates
- * parent directories. Throws plain system errors, which the stores convert.
+ * Writes a file atomically and durably: after a crash, either the old or the new content is complete. Creates parent
+ * directories. Throws plain system errors, which the stores convert.
  */
 export async function writeAtomic(directories: DurableDirectories, path: string, content: string): Promise<void> {
   await using temp = await TempFile.open(directories)

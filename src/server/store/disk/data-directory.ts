@@ -36,7 +36,10 @@ export interface DataDirectory extends AsyncDisposable {
   readonly records: RecordStore
   readonly metadata: MetadataCache
   readonly workspaces: DiskWorkspaces
-  /** Opens `NAME.ndjson`, for data that may be lost. The caller disposes of it, before the directory. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Opens `NAME.ndjson`, for data that may be lost. Dispose of the journal before the directory.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   openJournal(name: string): Promise<Journal>
   /** Bytes that this process may still write to the file system. @throws MirrorError `STORAGE_FAILED` */
   freeBytes(): Promise<number>
@@ -149,9 +152,9 @@ async function measure(directory: string): Promise<{ files: number; bytes: numbe
   const sum = { files: 0, bytes: 0 }
   for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
     if (!entry.isFile()) continue
-    const facts = await unlessMissing(stat(join(entry.parentPath, entry.name)), undefined)
+    const stats = await unlessMissing(stat(join(entry.parentPath, entry.name)), undefined)
     sum.files += 1
-    sum.bytes += facts?.size ?? 0
+    sum.bytes += stats?.size ?? 0
   }
   return sum
 }

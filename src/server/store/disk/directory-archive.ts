@@ -4,9 +4,9 @@ import { FORMAT } from './data-directory.ts'
 import { unwrapExport } from './export-wrappers.ts'
 import { findRecordKey, recordFile } from './record-path.ts'
 
-/*
- * An export is a tar with the layout of a data directory. Unpacked into an empty directory, it is a valid one. The file `format`
- * comes last, so an archive without it is incomplete.
+/**
+ * An export is a tar with the layout of a data directory, so unpacking it into an empty directory creates a valid data
+ * directory. The file `format` comes last, so an archive without it is incomplete.
  */
 
 const FORMAT_FILE = 'format'
@@ -44,25 +44,25 @@ function textFile(name: string, line: string): TarFile {
 
 /**
  * Reads the entries of an export, in order. It may be compressed with gzip or zstd.
- * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early, after the last complete
- *   entry; what `archive` throws
+ * @throws MirrorError `REQUEST_INVALID`, after the last complete entry, if `archive` is not an export, is damaged or is
+ *   truncated; the errors of `archive`
  */
 export async function* unpackDirectory(
   archive: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<DirectoryEntry, void, undefined> {
   const damaged = (cause: unknown): Error => invalidExport('it is damaged or incomplete', cause)
-  let isWhole = false
+  let isComplete = false
   let isFirst = true
   for await (const { name, isFile, isDirectory, size, content } of unpackTar(unwrapExport(archive), damaged)) {
     if (isFirst && isFile) {
       assertStartsExport(name)
       isFirst = false
     }
-    isWhole = isFile && name === FORMAT_FILE
-    if (isWhole) assertOurFormat(await readText(name, size, content))
+    isComplete = isFile && name === FORMAT_FILE
+    if (isComplete) assertOurFormat(await readText(name, size, content))
     else if (!isDirectory) yield await toEntry({ name: isFile ? name : '', size }, content)
   }
-  if (!isWhole) throw invalidExport('it ends early, so it was not written or copied completely')
+  if (!isComplete) throw invalidExport('it ends early, so it was not written or copied completely')
 }
 
 function assertStartsExport(name: string): void {
@@ -92,9 +92,9 @@ async function toEntry({ name, size }: { name: string; size: number }, content: 
 
 async function readText(name: string, size: number, content: Content): Promise<string> {
   if (size > MAX_RECORD_BYTES) throw invalidExport(`${name} is too large for a record`)
-  const pieces: Uint8Array[] = []
-  for (let next = await content.next(); next.done !== true; next = await content.next()) pieces.push(next.value)
-  return Buffer.concat(pieces).toString('utf8')
+  const chunks: Uint8Array[] = []
+  for (let next = await content.next(); next.done !== true; next = await content.next()) chunks.push(next.value)
+  return Buffer.concat(chunks).toString('utf8')
 }
 
 function assertOurFormat(text: string): void {

@@ -14,7 +14,7 @@ import type { GrowingFile } from './growing-file.ts'
 import { pruneQuarantine } from './quarantine.ts'
 
 /** On a busy machine, this lists blobs five times as fast as one after another. */
-const STATS_AT_ONCE = 8
+const CONCURRENT_STATS = 8
 
 /**
  * Blobs as read-only files of a data directory:
@@ -23,7 +23,7 @@ const STATS_AT_ONCE = 8
  *     tmp/                    new blobs that are being written
  *     quarantine/abcd…        damaged blobs
  *
- * A blob becomes visible when it is complete and durable. This store does not verify contents; `CheckedBlobStore` does.
+ * A blob becomes visible when it is complete and durable. Verification is left to `VerifyingBlobStore`.
  */
 export class DiskBlobStore implements BlobStore {
   readonly #directories: DurableDirectories
@@ -38,12 +38,12 @@ export class DiskBlobStore implements BlobStore {
 
   async create(): Promise<IncomingBlob> {
     return withStorageErrors('create a file in', this.#directories.tmp, () =>
-      DiskIncomingBlob.create(this.#directories, (file, digest, size) => this.#keep(file, digest, size)),
+      DiskIncomingBlob.create(this.#directories, (file, digest, size) => this.#commitFile(file, digest, size)),
     )
   }
 
   async put(bytes: Uint8Array): Promise<BlobStat> {
-    const existing = await this.#findWhole(sha256(bytes), bytes.length)
+    const existing = await this.#findComplete(sha256(bytes), bytes.length)
     if (existing !== undefined) return existing
     await using incoming = await this.create()
     await incoming.append(bytes)
@@ -53,8 +53,8 @@ export class DiskBlobStore implements BlobStore {
   async stat(digest: string): Promise<BlobStat | undefined> {
     if (!isDigest(digest)) return undefined
     const path = this.#path(digest)
-    const facts = await withStorageErrors('read', path, () => unlessMissing(stat(path, { bigint: true }), undefined))
-    return facts?.isFile() ? blobStat(digest, facts) : undefined
+    const stats = await withStorageErrors('read', path, () => unlessMissing(stat(path, { bigint: true }), undefined))
+    return stats?.isFile() ? blobStat(digest, stats) : undefined
   }
 
   async open(digest: string): Promise<OpenBlob | undefined> {
@@ -64,8 +64,8 @@ export class DiskBlobStore implements BlobStore {
       const handle = await unlessMissing(open(path, 'r'), undefined)
       if (handle === undefined) return undefined
       try {
-        const facts = await handle.stat({ bigint: true })
-        if (facts.isFile()) return new DiskOpenBlob(blobStat(digest, facts), { path, handle })
+        const stats = await handle.stat({ bigint: true })
+        if (stats.isFile()) return new DiskOpenBlob(blobStat(digest, stats), { path, handle })
       } catch (error) {
         await handle.close()
         throw error
@@ -115,8 +115,8 @@ export class DiskBlobStore implements BlobStore {
       const names = await this.#names(join(this.#root, shard))
       // Other files, such as a copy in progress, are not blobs.
       const digests = names.filter((name) => name.startsWith(shard) && name.startsWith(prefix))
-      for (let at = 0; at < digests.length; at += STATS_AT_ONCE) {
-        const found = await Promise.all(digests.slice(at, at + STATS_AT_ONCE).map((digest) => this.stat(digest)))
+      for (let at = 0; at < digests.length; at += CONCURRENT_STATS) {
+        const found = await Promise.all(digests.slice(at, at + CONCURRENT_STATS).map((digest) => this.stat(digest)))
         yield* found.filter((stat) => stat !== undefined)
       }
     }
@@ -126,8 +126,8 @@ export class DiskBlobStore implements BlobStore {
     return withStorageErrors('list', directory, () => unlessMissing(readdir(directory), []))
   }
 
-  async #keep(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
-    const existing = await this.#findWhole(digest, size)
+  async #commitFile(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
+    const existing = await this.#findComplete(digest, size)
     if (existing !== undefined) return existing
     const path = this.#path(digest)
     await file.publish(path, 0o444)
@@ -135,8 +135,8 @@ export class DiskBlobStore implements BlobStore {
     return blobStat(digest, await stat(path, { bigint: true }))
   }
 
-  /** The existing blob, if its size is right. Syncs its name first, because its writer may have been killed before. */
-  async #findWhole(digest: string, size: number): Promise<BlobStat | undefined> {
+  /** The existing blob, if its size is right. Syncs its directory, in case its writer was killed before doing so. */
+  async #findComplete(digest: string, size: number): Promise<BlobStat | undefined> {
     const existing = await this.stat(digest)
     if (existing?.size !== size) return undefined
     if (!this.#durable.has(digest)) {
@@ -152,13 +152,13 @@ export class DiskBlobStore implements BlobStore {
   }
 }
 
-function blobStat(digest: string, facts: BigIntStats): BlobStat {
+function blobStat(digest: string, stats: BigIntStats): BlobStat {
   return {
     digest,
-    size: Number(facts.size),
-    diskBytes: Number(facts.blocks) * STAT_BLOCK_BYTES,
-    modifiedAt: Number(facts.mtimeMs),
-    fingerprint: `${facts.size}-${facts.mtimeNs}-${facts.ino}`,
+    size: Number(stats.size),
+    diskBytes: Number(stats.blocks) * STAT_BLOCK_BYTES,
+    modifiedAt: Number(stats.mtimeMs),
+    fingerprint: `${stats.size}-${stats.mtimeNs}-${stats.ino}`,
   }
 }
 

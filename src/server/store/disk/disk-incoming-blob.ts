@@ -11,22 +11,22 @@ export type Keep = (file: GrowingFile, digest: string, size: number) => Promise<
 /** A new blob of a `DiskBlobStore`, in a temporary file. */
 export class DiskIncomingBlob implements IncomingBlob {
   readonly #directories: DurableDirectories
-  readonly #keep: Keep
+  readonly #commitFile: Keep
   #file: GrowingFile | undefined
   #hash = createHash('sha256')
   #size = 0
   #digest: string | undefined
-  #kept: BlobStat | undefined
+  #committed: BlobStat | undefined
   #disposed = false
 
-  private constructor(directories: DurableDirectories, file: GrowingFile, keep: Keep) {
+  private constructor(directories: DurableDirectories, file: GrowingFile, commitFile: Keep) {
     this.#directories = directories
     this.#file = file
-    this.#keep = keep
+    this.#commitFile = commitFile
   }
 
-  static async create(directories: DurableDirectories, keep: Keep): Promise<DiskIncomingBlob> {
-    return new DiskIncomingBlob(directories, await GrowingFile.open(directories), keep)
+  static async create(directories: DurableDirectories, commitFile: Keep): Promise<DiskIncomingBlob> {
+    return new DiskIncomingBlob(directories, await GrowingFile.open(directories), commitFile)
   }
 
   get size(): number {
@@ -44,7 +44,7 @@ export class DiskIncomingBlob implements IncomingBlob {
     try {
       await file.append(bytes)
     } catch (error) {
-      // Frees the space on a full disk at once, not only when the caller disposes of this.
+      // Frees the space on a full disk immediately, not only when the caller disposes of this blob.
       await this.#discard()
       throw storageError('write', file.path, error)
     }
@@ -52,7 +52,7 @@ export class DiskIncomingBlob implements IncomingBlob {
 
   /** Uses another file, so that followers of the old bytes do not see new ones. */
   async restart(): Promise<void> {
-    if (this.#kept !== undefined || this.#disposed) throw closedError('it is committed or disposed of')
+    if (this.#committed !== undefined || this.#disposed) throw closedError('it is committed or disposed of')
     await this.#discard()
     try {
       this.#file = await GrowingFile.open(this.#directories)
@@ -74,11 +74,11 @@ export class DiskIncomingBlob implements IncomingBlob {
   }
 
   async commit(): Promise<BlobStat> {
-    if (this.#kept !== undefined) return this.#kept
+    if (this.#committed !== undefined) return this.#committed
     const file = this.#open()
     try {
-      this.#kept = await this.#keep(file, this.digest(), this.#size)
-      return this.#kept
+      this.#committed = await this.#commitFile(file, this.digest(), this.#size)
+      return this.#committed
     } catch (error) {
       throw storageError('commit', file.path, error)
     } finally {

@@ -9,9 +9,9 @@ import { type DurableDirectories, syncDirectory } from './durable-directories.ts
 import { TempFile } from './temp-file.ts'
 
 const LINE_FEED = 0x0a
-const PIECE_BYTES = 256 * 1024
+const CHUNK_BYTES = 256 * 1024
 
-interface Waiting {
+interface PendingEntry {
   readonly line: Buffer
   readonly durability: Durability
   readonly settled: PromiseWithResolvers<void>
@@ -25,8 +25,8 @@ export interface DiskJournalOptions {
 }
 
 /**
- * A journal as a text file with one JSON value per line. An incomplete last line, left by a crash or a full disk, is cut off
- * before the next write.
+ * A journal in a text file, with one JSON value per line. An incomplete last line, left by a crash or a full disk, is
+ * truncated before the next write.
  */
 export class DiskJournal implements Journal {
   readonly #directories: DurableDirectories
@@ -36,7 +36,7 @@ export class DiskJournal implements Journal {
   #size: number
   #handle: FileHandle | undefined
   /** Entries for the next write; undefined if none is queued. */
-  #batch: Waiting[] | undefined
+  #batch: PendingEntry[] | undefined
   /** Settles when all operations so far have ended. Never rejects. */
   #work: Promise<void> = Promise.resolve()
   #closed = false
@@ -112,7 +112,7 @@ export class DiskJournal implements Journal {
     return result
   }
 
-  #beginBatch(batch: Waiting[]): void {
+  #beginBatch(batch: PendingEntry[]): void {
     this.#batch = batch
     void this.#run(() => {
       if (this.#batch === batch) this.#batch = undefined
@@ -121,7 +121,7 @@ export class DiskJournal implements Journal {
   }
 
   /** Never rejects: errors go to the callers of `append`. */
-  async #writeBatch(batch: readonly Waiting[]): Promise<void> {
+  async #writeBatch(batch: readonly PendingEntry[]): Promise<void> {
     try {
       await withStorageErrors('write', this.#path, () => this.#write(batch))
       for (const { settled } of batch) settled.resolve()
@@ -130,7 +130,7 @@ export class DiskJournal implements Journal {
     }
   }
 
-  async #write(batch: readonly Waiting[]): Promise<void> {
+  async #write(batch: readonly PendingEntry[]): Promise<void> {
     const handle = await this.#open()
     const [first, second] = batch
     // The request of a job can have 32 MB, so a single line is not copied.
@@ -182,7 +182,7 @@ export class DiskJournal implements Journal {
   async #replace(entries: Iterable<unknown>): Promise<void> {
     if (this.#closed) await this.#open()
     await using temp = await TempFile.open(this.#directories)
-    for (const piece of inPieces(entries)) await temp.write(piece)
+    for (const chunk of toChunks(entries)) await temp.write(chunk)
     const size = temp.size
     await temp.publish(this.#path, this.#directories.modes.file)
     await this.#handle?.close().catch(() => undefined)
@@ -197,11 +197,11 @@ function ignore(): void {}
 async function findEnd(path: string): Promise<number> {
   await using handle = await open(path, 'r')
   const { size } = await handle.stat()
-  const piece = Buffer.allocUnsafe(PIECE_BYTES)
+  const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
   for (let end = size; end > 0; ) {
-    const start = Math.max(0, end - PIECE_BYTES)
-    const { bytesRead } = await handle.read(piece, 0, end - start, start)
-    const last = piece.subarray(0, bytesRead).lastIndexOf(LINE_FEED)
+    const start = Math.max(0, end - CHUNK_BYTES)
+    const { bytesRead } = await handle.read(chunk, 0, end - start, start)
+    const last = chunk.subarray(0, bytesRead).lastIndexOf(LINE_FEED)
     if (last !== -1) return start + last + 1
     end = start
   }
@@ -211,28 +211,28 @@ async function findEnd(path: string): Promise<number> {
 async function* readLines(handle: FileHandle, path: string, size: number): AsyncIterable<string> {
   let rest: Buffer[] = []
   for (let position = 0; position < size; ) {
-    const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, size - position))
-    const { bytesRead } = await withStorageErrors('read', path, () => handle.read(piece, 0, piece.length, position))
+    const chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - position))
+    const { bytesRead } = await withStorageErrors('read', path, () => handle.read(chunk, 0, chunk.length, position))
     if (bytesRead === 0) return
     position += bytesRead
     let start = 0
     for (;;) {
-      const end = piece.subarray(0, bytesRead).indexOf(LINE_FEED, start)
+      const end = chunk.subarray(0, bytesRead).indexOf(LINE_FEED, start)
       if (end === -1) break
-      rest.push(piece.subarray(start, end))
+      rest.push(chunk.subarray(start, end))
       yield rest.length === 1 ? (rest[0]?.toString() ?? '') : Buffer.concat(rest).toString()
       rest = []
       start = end + 1
     }
-    rest.push(piece.subarray(start, bytesRead))
+    rest.push(chunk.subarray(start, bytesRead))
   }
 }
 
-function* inPieces(entries: Iterable<unknown>): Iterable<Buffer> {
+function* toChunks(entries: Iterable<unknown>): Iterable<Buffer> {
   let text = ''
   for (const entry of entries) {
     text += `${JSON.stringify(entry)}\n`
-    if (text.length < PIECE_BYTES) continue
+    if (text.length < CHUNK_BYTES) continue
     yield Buffer.from(text)
     text = ''
   }

@@ -29,20 +29,26 @@ export class DiskJournals {
     this.#log = log
   }
 
-  /** As `StateStore.journal`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Implements `InstanceStateStore.journal`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async open(name: string): Promise<Journal> {
     assertJournalName(name)
     const opened = this.#open.get(name) ?? this.#begin(name)
     opened.shares += 1
     try {
-      return new SharedJournal(await opened.journal, () => this.#release(name, opened))
+      return new JournalHandle(await opened.journal, () => this.#release(name, opened))
     } catch (error) {
       await this.#release(name, opened)
       throw error
     }
   }
 
-  /** As `StateStore.journals`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Implements `InstanceStateStore.journals`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async list(): Promise<string[]> {
     const entries = await withStorageErrors('list', this.#directory, () =>
       unlessMissing(readdir(this.#directory, { withFileTypes: true }), []),
@@ -51,15 +57,18 @@ export class DiskJournals {
     for (const entry of entries) {
       const name = entry.name.slice(0, -EXTENSION.length)
       if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isJournalName(name)) continue
-      const facts = await withStorageErrors('read', this.#path(name), () =>
+      const stats = await withStorageErrors('read', this.#path(name), () =>
         unlessMissing(stat(this.#path(name)), undefined),
       )
-      if (facts !== undefined && facts.size > 0) names.push(name)
+      if (stats !== undefined && stats.size > 0) names.push(name)
     }
     return names.sort()
   }
 
-  /** As `StateStore.deleteJournal`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Implements `InstanceStateStore.deleteJournal`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async delete(name: string): Promise<void> {
     assertJournalName(name)
     if (this.#open.has(name)) throw new Error(`the journal ${name} is open`)
@@ -102,7 +111,7 @@ export class DiskJournals {
 }
 
 /** One caller's handle of a shared journal. */
-class SharedJournal implements Journal {
+class JournalHandle implements Journal {
   readonly #journal: DiskJournal
   #release: (() => Promise<void>) | undefined
 

@@ -16,8 +16,8 @@ import { decodeName, recordDirectory, recordFile } from './record-path.ts'
 const readFile = promisify(readFileWithCallback)
 
 /**
- * Records as JSON files of a data directory: `records/<name>/<name>.json`. A record lies beside the directory of the records below
- * it: `a.json` and `a/b.json`. Writes and deletions of a record keep the order of the calls.
+ * Stores records as JSON files in a data directory: `records/<name>/<name>.json`. A record is next to the directory of
+ * its children: `a.json` and `a/b.json`. Writes and deletions of a record run in call order.
  */
 export class DiskRecordStore implements RecordStore {
   readonly #directories: DurableDirectories
@@ -37,7 +37,7 @@ export class DiskRecordStore implements RecordStore {
     if (text === undefined) return undefined
     const parsed = parseJson(text)
     if (parsed !== undefined) return parsed
-    return this.#serial.run(path, () => this.#setAsideUnlessRepaired(path))
+    return this.#serial.run(path, () => this.#quarantineUnlessRepaired(path))
   }
 
   async put(key: RecordKey, document: unknown): Promise<void> {
@@ -76,7 +76,7 @@ export class DiskRecordStore implements RecordStore {
   }
 
   /** Reads again, because a `put` may have replaced the record since. */
-  async #setAsideUnlessRepaired(path: string): Promise<unknown> {
+  async #quarantineUnlessRepaired(path: string): Promise<unknown> {
     const text = await this.#read(path)
     if (text === undefined) return undefined
     const parsed = parseJson(text)
@@ -94,7 +94,9 @@ export class DiskRecordStore implements RecordStore {
   }
 }
 
-/** The encoded names in a directory that lead to a record. `head` is the first part of a long name, from the directories above. */
+/**
+ * The encoded names in a directory that lead to a record. `head` is the start of a long name, from parent directories.
+ */
 async function listNames(directory: string, head: string): Promise<string[]> {
   const names: string[] = []
   for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true }), [])) {

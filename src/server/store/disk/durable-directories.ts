@@ -11,14 +11,14 @@ export interface Modes {
 
 /** For cached content: the user and group of this process. */
 export const GROUP_MODES: Modes = { directory: 0o750, file: 0o640 }
-/** For the data directory itself: everyone can pass through to a directory that is open to them, but no one else sees its names. */
+/** Other users can traverse the data directory to reach a public subdirectory, but cannot list it. */
 export const DATA_DIRECTORY_MODE = 0o751
 /** For secret or personal data: only the user of this process. */
 export const PRIVATE_MODES: Modes = { directory: 0o700, file: 0o600 }
 
 /**
- * Creates directories below a data directory durably: they survive a power failure, because their parents are synced too. All
- * methods throw plain system errors, which the stores convert.
+ * Creates directories below a data directory, and syncs their parents so that they survive a power failure. All methods
+ * throw plain system errors, which the stores convert.
  */
 export class DurableDirectories {
   /** The data directory itself; it must exist. Absolute. */

@@ -10,7 +10,9 @@ const HEAD_BYTES = 512
 /** Where a disc image has its signature. */
 const VOLUME_OFFSET = 32_769
 
-/** What an export may be wrapped in. A string is how the file starts, and a pattern matches its start in hexadecimal. */
+/**
+ * Formats that may wrap an export. A string is the start of the file, and a pattern matches the start in hexadecimal.
+ */
 const WRAPPERS: readonly (readonly [signatures: readonly (string | RegExp)[], explanation: string])[] = [
   [[/^504b(0304|0506|0708)/], undo('a zip archive', 'unzip FILE')],
   [[/^377abcaf271c/], undo('a 7z archive', '7z x FILE')],
@@ -71,13 +73,13 @@ async function findWrapper(reader: ByteReader): Promise<string | undefined> {
 async function* expand(reader: ByteReader): AsyncGenerator<Uint8Array> {
   let size = 0
   try {
-    for await (const piece of decompress(reader)) {
-      size += piece.length
+    for await (const chunk of decompress(reader)) {
+      size += chunk.length
       if (expandsTooMuch(size, reader.received)) {
         const advice = 'If you trust the file, decompress it, and import the result'
         throw unsupportedFile(`it expands to more than ${MAX_RATIO} times its size, which is the limit. ${advice}`)
       }
-      yield piece
+      yield chunk
     }
   } catch (error) {
     if (isMirrorError(error)) throw error

@@ -15,14 +15,14 @@ export const SPLIT_REMEDY = 'Mount or link the whole directory instead of its pa
 export async function findSplit(root: string): Promise<string | undefined> {
   const parts: string[] = []
   for (const name of ['tmp', ...RENAME_TARGETS]) {
-    if (await isElsewhere(join(root, name), root)) parts.push(join(root, name))
+    if (await isOnOtherMount(join(root, name), root)) parts.push(join(root, name))
   }
   if (parts.length === 0) return undefined
   const verb = parts.length === 1 ? 'is' : 'are'
   return `${parts.join(' and ')} ${verb} on another file system or mount than ${root}, so moving files into place fails (EXDEV)`
 }
 
-async function isElsewhere(part: string, root: string): Promise<boolean> {
+async function isOnOtherMount(part: string, root: string): Promise<boolean> {
   const [own, other] = await Promise.all([part, root].map((path) => stat(path).catch(() => undefined)))
   if (own === undefined || other === undefined) return false
   // Two mounts of one file system have the same device. Linux compares the mounts before it looks for the file.

@@ -6,15 +6,17 @@ import type { SharedHandle } from './shared-handle.ts'
 import { TempFile } from './temp-file.ts'
 
 /**
- * For larger blocks, the kernel looks for contiguous memory, which is usually untouched. On a virtual machine, the hypervisor
- * has to provide it first, and writing takes ten times as long.
+ * For larger blocks, the kernel looks for contiguous memory, which is usually untouched. On a virtual machine, the
+ * hypervisor must provide that memory first, and writing takes ten times as long.
  */
 const BLOCK_BYTES = 128 * 1024
 /** Limits the memory of one download to 512 KB. More measured no faster. */
 const MAX_BLOCKS = 4
 /** The file is synced each time it has grown by this much, so that the final sync, for which clients wait, is short. */
 const SYNC_BYTES = 16 * 1024 * 1024
-/** Only one early sync at a time in the whole process, because each blocks a thread that could read archives for clients. */
+/**
+ * The process runs only one early sync at a time, because each blocks a thread that could read archives for clients.
+ */
 let syncing = false
 
 /** A block that is not in the file yet. */
@@ -27,8 +29,8 @@ interface Block {
 }
 
 /**
- * A temporary file that is written in large blocks in the background. Readers see every appended byte at once. Throws plain
- * system errors, except for its readers.
+ * A temporary file that is written in large blocks in the background. Readers see appended bytes immediately. It throws
+ * plain system errors, but its readers throw `MirrorError`.
  */
 export class GrowingFile implements AsyncDisposable {
   readonly #temp: TempFile
@@ -59,8 +61,8 @@ export class GrowingFile implements AsyncDisposable {
   }
 
   /**
-   * Copies `bytes`, and waits only if too many are not in the file yet. Calls must not overlap. An error may concern earlier
-   * bytes.
+   * Copies `bytes`, and waits only if too many bytes are unwritten. Calls must not overlap. An error may concern
+   * earlier bytes.
    */
   async append(bytes: Uint8Array): Promise<void> {
     for (let taken = 0; taken < bytes.length; ) {
@@ -80,7 +82,7 @@ export class GrowingFile implements AsyncDisposable {
     }
   }
 
-  /** Completes the file and gives it its name, as `TempFile.publish`. No `append` may follow. */
+  /** Finishes writing, then calls `TempFile.publish`. No `append` may follow. */
   async publish(destination: string, mode: number): Promise<void> {
     const rest = this.#blocks.at(-1)
     if (rest !== undefined && rest.length < BLOCK_BYTES) this.#startWriting(rest)
@@ -95,7 +97,7 @@ export class GrowingFile implements AsyncDisposable {
     return new GrowingFileReader(this, this.#temp.share())
   }
 
-  /** Copies bytes that are not in the file yet; undefined if the byte at `position` is. */
+  /** Copies bytes that are still buffered. Undefined if the byte at `position` is not buffered. */
   copyUnwritten(buffer: Uint8Array, position: number, length: number): number | undefined {
     const block = this.#blocks.find(({ start, length }) => start <= position && position < start + length)
     if (block === undefined) return undefined
@@ -131,7 +133,7 @@ export class GrowingFile implements AsyncDisposable {
     if (!syncing && this.#temp.size - this.#synced >= SYNC_BYTES) this.#syncEarly()
   }
 
-  /** Throws an earlier write error, once. */
+  /** A sync reports an earlier write error only once, so the error is saved for `append` and `publish`. */
   #syncEarly(): void {
     syncing = true
     this.#synced = this.#temp.size

@@ -18,9 +18,9 @@ const Entry = z.object({ key: z.string(), value: z.any(), expires: z.number().op
 type Entry = z.infer<typeof Entry>
 
 /**
- * A storage adapter for Keyv, with one JSON file per key: `metadata/ab/<sha256 of the key>.json`. Writes are atomic but not
- * synced; a file that a power failure damages counts as a miss. Needs `serialization: false`. Throws plain system errors,
- * which Keyv turns into `error` events.
+ * A Keyv storage adapter with one JSON file per key: `metadata/ab/<sha256 of the key>.json`. Writes are atomic but not
+ * synced, and a file damaged by a power failure counts as a miss. Needs `serialization: false`. Throws plain system
+ * errors, which Keyv turns into `error` events.
  */
 export class MetadataFiles extends EventEmitter implements MetadataStorage {
   /** Part of the name of every file; Keyv sets it. */

@@ -15,9 +15,9 @@ export async function pruneQuarantine(
   for (const entry of entries) {
     if (!entry.isFile()) continue
     const path = join(entry.parentPath, entry.name)
-    const facts = await stat(path).catch(() => undefined)
+    const stats = await stat(path).catch(() => undefined)
     // The rename into the quarantine sets this time; the modification time is older.
-    if (facts !== undefined) files.push({ path, size: facts.size, at: facts.ctimeMs })
+    if (stats !== undefined) files.push({ path, size: stats.size, at: stats.ctimeMs })
   }
   files.sort((a, b) => b.at - a.at)
   let bytes = 0

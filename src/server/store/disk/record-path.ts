@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { assertRecordKey, assertRecordName } from '../record-name.ts'
 
 /** File names may have 255 bytes. This leaves room for `.json`. */
-const MAX_PIECE = 200
+const MAX_SEGMENT_LENGTH = 200
 
 const PLAIN = /^[a-z0-9._~+=@-]$/
 const ALL_PLAIN = /^[a-z0-9._~+=@-]+$/
@@ -10,23 +10,23 @@ const PLAIN_WITHOUT_DOT = /^[a-z0-9_~+=@-]$/
 const ENCODED = /^(?:[a-z0-9._~+=@-]|%[0-9a-f]{2})+$/
 
 /**
- * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Uppercase letters are
- * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a directory
- * with such a name would collide with the file of another record.
+ * Percent-encodes the bytes of a name other than `a-z0-9._~+=@-`. That includes uppercase letters, because some file
+ * systems ignore case. A leading dot is encoded too. So is the dot of a final `.json`, because a directory with such a
+ * name would collide with another record's file.
  */
-function encodeName(name: string): string {
+function encodeRecordName(name: string): string {
   assertRecordName(name)
   const encoded = ALL_PLAIN.test(name) ? name : encode(name, PLAIN)
-  if (encoded.length > MAX_PIECE) return encode(name, PLAIN_WITHOUT_DOT)
+  if (encoded.length > MAX_SEGMENT_LENGTH) return encode(name, PLAIN_WITHOUT_DOT)
   return encoded.replace(/^\./, '%2e').replace(/\.json$/, '%2ejson')
 }
 
-/** The inverse of `encodeName`; undefined for anything that it never returns. */
+/** The inverse of `encodeRecordName`. Undefined for text that it never returns. */
 export function decodeName(encoded: string): string | undefined {
   if (!ENCODED.test(encoded)) return undefined
   const name = Buffer.from(encoded.replace(/%(..)/g, toByte), 'latin1').toString('utf8')
   try {
-    return encodeName(name) === encoded ? name : undefined
+    return encodeRecordName(name) === encoded ? name : undefined
   } catch {
     return undefined
   }
@@ -38,7 +38,7 @@ export function recordFile(key: readonly string[]): string {
   return `${recordDirectory(key)}.json`
 }
 
-/** The inverse of `recordFile`; undefined for anything that it never returns. */
+/** The inverse of `recordFilePath`. Undefined for a path that it never returns. */
 export function findRecordKey(file: string): string[] | undefined {
   const names = file
     .replace(/\.json$/, '')
@@ -49,9 +49,9 @@ export function findRecordKey(file: string): string[] | undefined {
   return key.length === names.length && recordFile(key) === file ? key : undefined
 }
 
-/** The directory for records below another one. A name that is too long for one directory continues in the next: `aaa%/bbb`. */
+/** The directory of the records below a prefix. A name too long for one directory continues in the next: `aaa%/bbb`. */
 export function recordDirectory(prefix: readonly string[]): string {
-  return join(...prefix.flatMap((name) => pieces(encodeName(name))))
+  return join(...prefix.flatMap((name) => splitIntoSegments(encodeRecordName(name))))
 }
 
 function encode(name: string, plain: RegExp): string {
@@ -67,10 +67,11 @@ function toByte(_match: string, digits: string): string {
   return String.fromCharCode(Number.parseInt(digits, 16))
 }
 
-function pieces(encoded: string): string[] {
+function splitIntoSegments(encoded: string): string[] {
   const all: string[] = []
   let rest = encoded
-  for (; rest.length > MAX_PIECE; rest = rest.slice(MAX_PIECE)) all.push(`${rest.slice(0, MAX_PIECE)}%`)
+  for (; rest.length > MAX_SEGMENT_LENGTH; rest = rest.slice(MAX_SEGMENT_LENGTH))
+    all.push(`${rest.slice(0, MAX_SEGMENT_LENGTH)}%`)
   all.push(rest)
   return all
 }

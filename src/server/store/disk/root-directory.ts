@@ -17,8 +17,8 @@ export interface RootDirectory {
 }
 
 /**
- * Creates the directory and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
- * report a read-only file system, and never returns if a parent rejects new directories.
+ * Creates the directory and its parents, unless they exist. Throws plain system errors. It avoids the recursive `mkdir`
+ * of Node.js, which does not report a read-only file system, and hangs if a parent rejects new directories.
  */
 export async function makeRootDirectory({ path, mode }: Pick<RootDirectory, 'path' | 'mode'>): Promise<void> {
   try {
@@ -34,12 +34,12 @@ export async function makeRootDirectory({ path, mode }: Pick<RootDirectory, 'pat
   await syncDirectory(dirname(path)).catch(() => undefined)
 }
 
-/** Converts a system error to one that says why the directory cannot be used, and what to do. A `MirrorError` passes through. */
+/** Explains why the directory cannot be used, and what to do. A `MirrorError` passes through. */
 export async function rootDirectoryError({ name, key, path }: RootDirectory, cause: unknown): Promise<MirrorError> {
   const remedy = isMirrorError(cause) ? undefined : remedies[errnoOf(cause) ?? '']
   if (remedy === undefined) return storageError(`open ${name}`, path, cause)
-  const { found, facts } = await nearest(path)
-  const owner = `mode 0${(facts.mode & 0o7777).toString(8)}, owner ${facts.uid}:${facts.gid}`
+  const { found, stats } = await nearest(path)
+  const owner = `mode 0${(stats.mode & 0o7777).toString(8)}, owner ${stats.uid}:${stats.gid}`
   const where = found === path ? owner : `${found} has ${owner}`
   const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${errnoOf(cause)}. ${remedy}, or choose another ${key}.`
   return new MirrorError('CONFIGURATION', message, { key }, cause)
@@ -59,13 +59,13 @@ const remedies: Readonly<Record<string, string>> = {
 
 async function isDirectory(path: string): Promise<boolean> {
   return stat(path).then(
-    (facts) => facts.isDirectory(),
+    (stats) => stats.isDirectory(),
     () => false,
   )
 }
 
 /** The directory itself, or its nearest existing parent. */
-async function nearest(path: string): Promise<{ found: string; facts: Stats }> {
-  const facts = await stat(path).catch(() => undefined)
-  return facts === undefined ? nearest(dirname(path)) : { found: path, facts }
+async function nearest(path: string): Promise<{ found: string; stats: Stats }> {
+  const stats = await stat(path).catch(() => undefined)
+  return stats === undefined ? nearest(dirname(path)) : { found: path, stats }
 }

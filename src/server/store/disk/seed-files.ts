@@ -7,11 +7,11 @@ import { MirrorError } from '../../../base/errors.ts'
 import { describeErrno, errnoOf } from '../../../base/files/storage-error.ts'
 import { unpackDirectory } from './directory-archive.ts'
 
-/** Such a file must import. Unsupported compression is included, so that it is reported. */
+/** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
 /** What file systems and Kubernetes add to a volume, and files that are still being copied. */
 const SKIPPED_NAME = /^\.|^lost\+found$|\.(?:part|partial|filepart|crdownload|tmp)$/i
-/** Pieces of 1 MiB cause so many full garbage collections that an import takes almost twice the CPU time. */
+/** Chunks of 1 MiB cause so many full garbage collections that an import takes almost twice the CPU time. */
 const READ_BYTES = 256 * 1024
 
 /** The record is in the data directory, so that it cannot outlive the items. */
@@ -20,7 +20,7 @@ export const SEED_KEY = ['seed']
 const ImportedFile = z.object({ sha256: z.string(), size: z.number(), items: z.number(), stamp: z.string().optional() })
 type ImportedFile = z.infer<typeof ImportedFile>
 
-/** What a mirror remembers of its seed. A missing or damaged record is that of a first start. */
+/** Records which seed files were imported. A missing or damaged record counts as a first start. */
 export const SeedRecord = z
   .object({
     /** Whether all files of a seed were imported at least once. */
@@ -39,7 +39,10 @@ export interface SeedFile {
   readonly stamp: string | undefined
 }
 
-/** The paths of the exports in order, and the names of other entries. @throws MirrorError `CONFIGURATION` without an export */
+/**
+ * Returns the exports' paths in order, and the names of other entries.
+ * @throws MirrorError `CONFIGURATION` if there is no export
+ */
 export async function listSeed(seed: string): Promise<{ paths: string[]; ignored: string[] }> {
   if (!(await stat(seed).catch(failToRead)).isDirectory()) return { paths: [seed], ignored: [] }
   const names = (await readdir(seed).catch(failToRead)).filter((name) => !SKIPPED_NAME.test(name))
@@ -64,11 +67,11 @@ async function startsAsExport(path: string): Promise<boolean> {
 
 /** @throws MirrorError `CONFIGURATION` */
 export async function statSeedFile(path: string): Promise<SeedFile> {
-  const facts = await stat(path, { bigint: true }).catch(failToRead)
-  if (!facts.isFile()) throw seedError('it is not a regular file. Replace it with a file from "terramirror export"')
-  // Image builders fix the modification time. In formats such as SquashFS they fix the change time too, at a whole second.
-  const stamp = facts.ctimeNs % 1_000_000_000n === 0n ? undefined : `${facts.ino}:${facts.mtimeNs}:${facts.ctimeNs}`
-  return { path, size: Number(facts.size), stamp }
+  const stats = await stat(path, { bigint: true }).catch(failToRead)
+  if (!stats.isFile()) throw seedError('it is not a regular file. Replace it with a file from "terramirror export"')
+  // Image builders use a fixed mtime. In formats such as SquashFS, they also fix the ctime, at a whole second.
+  const stamp = stats.ctimeNs % 1_000_000_000n === 0n ? undefined : `${stats.ino}:${stats.mtimeNs}:${stats.ctimeNs}`
+  return { path, size: Number(stats.size), stamp }
 }
 
 /** @throws MirrorError `CONFIGURATION`; the reason of `signal` */
@@ -81,7 +84,10 @@ export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): A
   }
 }
 
-/** The entry with the content of a file. Calls `read` only if the size and the stamp cannot tell. @throws what `read` throws */
+/**
+ * Finds the imported file with the same content. Calls `read` only if the size and the stamp are inconclusive.
+ * @throws the errors of `read`
+ */
 export async function findImported(
   { files }: SeedRecord,
   file: SeedFile,
@@ -91,7 +97,7 @@ export async function findImported(
   const untouched = candidates.find(({ stamp }) => stamp !== undefined && stamp === file.stamp)
   if (untouched !== undefined || candidates.length === 0) return untouched
   const hash = createHash('sha256')
-  for await (const piece of read()) hash.update(piece)
+  for await (const chunk of read()) hash.update(chunk)
   const digest = hash.digest('hex')
   return candidates.find(({ sha256 }) => sha256 === digest)
 }

@@ -7,8 +7,8 @@ import { errnoOf } from '../../../base/files/storage-error.ts'
 const RESERVE_BYTES = 256 * 1024
 
 /**
- * Disk space for the next start, kept as the file `reserve`. Without it, a process could not even lock its directory on a
- * full disk: it could not serve what is cached, and neither eviction nor a purge could make room.
+ * Reserves disk space for the next start, in the file `reserve`. Without it, a process could not lock its directory on
+ * a full disk. It could then neither serve its cache nor make room by eviction or a purge.
  */
 export class StartReserve {
   readonly #file: string

@@ -22,7 +22,7 @@ export interface StateDirectoryOptions {
 }
 
 /**
- * Opens the directory for the private state of this instance. Only its user gets access. Other contents of the directory (`tls/`)
+ * Opens the directory for this instance's private state. Only its user gets access. Other contents, such as `tls/`,
  * are left alone:
  *
  *     lock        the process that writes here, unless the directory is in a data directory with its own lock
@@ -53,7 +53,7 @@ export async function openStateDirectory(options: StateDirectoryOptions): Promis
     let isPrivate = true
     for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory]) {
       await directories.ensure(directory)
-      if (!(await closeToOthers(directory))) isPrivate = false
+      if (!(await restrictToOwner(directory))) isPrivate = false
     }
     if (!isPrivate) {
       const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
@@ -76,13 +76,13 @@ export async function openStateDirectory(options: StateDirectoryOptions): Promis
 }
 
 /** A copied directory may have other permissions. False if the volume does not let them be changed. */
-async function closeToOthers(directory: string): Promise<boolean> {
+async function restrictToOwner(directory: string): Promise<boolean> {
   // Windows has no modes. A directory inherits the access rules of its parent.
   if (process.platform === 'win32') return true
-  const isClosed = async () => ((await stat(directory)).mode & 0o077) === 0
-  if (await isClosed()) return true
+  const isRestricted = async () => ((await stat(directory)).mode & 0o077) === 0
+  if (await isRestricted()) return true
   await chmod(directory, PRIVATE_MODES.directory).catch(ignoreFixedMode)
-  return await isClosed()
+  return await isRestricted()
 }
 
 async function removeLeftovers(tmp: string): Promise<void> {

@@ -7,9 +7,9 @@ import { type DurableDirectories, syncDirectory } from './durable-directories.ts
 import { SharedHandle } from './shared-handle.ts'
 
 /**
- * An unfinished file in `tmp/`, until `publish` gives it its name. Disposing deletes it, unless it was published. After a
- * crash, it is either in `tmp/`, where the next start deletes it, or complete under its name. Throws plain system errors,
- * which the stores convert.
+ * An unfinished file in `tmp/`, until `publish` renames it. Disposing of an unpublished file deletes it. After a crash,
+ * the file is either complete at its destination, or in `tmp/`, where the next start deletes it. Throws plain system
+ * errors, which the stores convert.
  */
 export class TempFile implements AsyncDisposable {
   readonly path: string
@@ -50,7 +50,7 @@ export class TempFile implements AsyncDisposable {
     await this.#open().handle.datasync()
   }
 
-  /** The file handle for a reader. It stays open until the reader releases it, even if the file is published or deleted. */
+  /** Returns a handle that stays open until the reader releases it, even if the file is published or deleted. */
   share(): SharedHandle {
     return this.#open().share()
   }

@@ -5,7 +5,7 @@ import { storageError, withStorageErrors } from '../../../base/files/storage-err
 
 const PREFIX = 'work-'
 
-/** True for the name of a directory that `DiskWorkspaces` created. */
+/** True for the name of a directory that `TempWorkspaceFactory` created. */
 export function isWorkspaceName(name: string): boolean {
   return name.startsWith(PREFIX)
 }
@@ -18,7 +18,10 @@ export class DiskWorkspaces {
     this.#tmp = tmp
   }
 
-  /** Creates an empty directory. The caller disposes of it, which deletes it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Creates an empty directory, which is deleted when the caller disposes of it.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async create(): Promise<DiskWorkspace> {
     const path = join(this.#tmp, PREFIX + randomUUID())
     await withStorageErrors('create', path, () => mkdir(path, { mode: 0o700 }))
