@@ -18,7 +18,7 @@ export const AuditQuery = pageQuery.extend({
 })
 export type AuditQuery = z.infer<typeof AuditQuery>
 
-/** One line of the audit log, as any release has written it. */
+/** One line of the audit log. Also accepts lines written by older releases. */
 export const AuditLine = z.object({
   at: z.iso.datetime(),
   /** Null if the request had no token with a known holder. */
@@ -31,7 +31,7 @@ export const AuditLine = z.object({
   target: z.string(),
   /** Up to 200 of the versions and repositories that an import added or a cleanup removed. */
   versions: z.array(z.string()).optional(),
-  /** How many there were in all. */
+  /** The total number of versions and repositories, including those left out of `versions`. */
   versionCount: z.int().optional(),
   /** Who signed an imported export. */
   signer: z.string().optional(),
@@ -58,13 +58,16 @@ export type AuditCoverage = z.infer<typeof AuditCoverage>
 
 export const AuditPage = page(AuditLine).extend({ coverage: AuditCoverage })
 
-/** The first `max` versions of an entry, and how many others it has. */
+/** Returns the first `max` versions of an entry, followed by a count of the rest. */
 export function abridgeVersions({ versions = [], versionCount = 0 }: AuditLine, max?: number): string[] {
   const shown = versions.slice(0, max)
   return versionCount > shown.length ? [...shown, `and ${versionCount - shown.length} more`] : shown
 }
 
-/** What to know before concluding from the audit log that something did not happen, for commands and the console. */
+/**
+ * Lists the caveats to read before concluding from the audit log that something did not happen. Shown by commands and
+ * the console.
+ */
 export function describeAuditCoverage(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
   const { since, mayHaveDropped, hasDamagedLines, replica } = coverage
   const dropped = mayHaveDropped ? '; older entries may have been dropped to limit its size' : ''

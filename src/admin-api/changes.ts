@@ -2,18 +2,20 @@ import { z } from 'zod'
 import { bytes, digest, Problem, page, time } from './common.ts'
 import { WarmedRef } from './jobs.ts'
 
-/** `DELETE /packages/…` and `DELETE /modules/…`: what was removed. Pinned items stay, and are named. */
+/** The response to `DELETE /packages/…` and `DELETE /modules/…`. Pinned items are kept, and listed in `pinned`. */
 export const PurgeResult = z.object({ removed: z.array(z.string()), pinned: z.array(z.string()), bytes })
 export type PurgeResult = z.infer<typeof PurgeResult>
 
-/** `?forget=true` also drops the evidence, and with it the promise that the version never changes. */
+/**
+ * `?forget=true` also deletes the checksums and signatures, which ends the guarantee that the version never changes.
+ */
 export const PurgeQuery = z.strictObject({ forget: z.enum(['true', 'false']).prefault('false') })
 
 /** `POST /purge`: removes the unpinned items that match all conditions. */
 export const CleanupRequest = z.strictObject({
-  /** One provider, module, program or repository, perhaps with a version; or how the names begin. */
+  /** One provider, module, program or repository, optionally with a version, or a name prefix. */
   prefix: z.string().trim().max(600).prefault(''),
-  /** A time such as `90d` in which the version was neither imported, downloaded nor requested by a client. */
+  /** A duration such as `90d` in which the version was not imported, downloaded or requested by a client. */
   unusedFor: z.string().max(64).optional(),
   /** Remove nothing beyond these names, such as `removed` of a dry run. */
   only: z.array(z.string().max(1_000)).max(100_000).optional(),
@@ -29,20 +31,20 @@ export const CleanupResult = PurgeResult.extend({
 })
 export type CleanupResult = z.infer<typeof CleanupResult>
 
-/** `POST /refresh`: queries the origin again, now. Without a version: the list of versions. */
+/** `POST /refresh`: queries the origin immediately. Without a version, it refreshes the version list. */
 export const RefreshRequest = z.strictObject({
-  /** A provider's `hashicorp/aws`, or a module's `terraform-aws-modules/vpc/aws`; with a host before it or not. */
+  /** A provider (`hashicorp/aws`) or a module (`terraform-aws-modules/vpc/aws`). The host is optional. */
   address: z.string().max(512),
   version: z.string().max(128).optional(),
-  /** Replaces a version that was published again with other content. */
+  /** Replaces a version that was republished with different content. */
   accept: z.boolean().prefault(false),
 })
 export type RefreshRequest = z.infer<typeof RefreshRequest>
 
-/** A file whose digest the origin changed; `offered` is null for one that it does not publish any more. */
+/** A file whose digest changed at the origin. `offered` is null if the origin no longer publishes the file. */
 export const ChangedFile = z.object({ filename: z.string(), held: digest, offered: digest.nullable() })
 
-/** `changed`: there are other bytes, and `accept` was not given (409 then, see `RefreshRefusal`). */
+/** `changed` means that the content differs and `accept` was not set. That is a 409: see `RefreshConflict`. */
 export const RefreshResult = z.object({
   address: z.string(),
   version: z.string().nullable(),
@@ -53,7 +55,7 @@ export const RefreshResult = z.object({
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 
-/** The 409 of a refresh: a rejection like all others, and what was rejected. */
+/** The 409 response to a refresh: the standard error fields, plus the rejected changes. */
 export const RefreshRefusal = RefreshResult.extend(Problem.shape)
 export type RefreshRefusal = z.infer<typeof RefreshRefusal>
 
@@ -62,13 +64,13 @@ const setName = z.string().regex(/^[a-z0-9][a-z0-9._-]{0,99}$/, { error: 'expect
 /** `:name` of `/pins/:name`. */
 export const PinName = setName
 
-/** `PUT /pins/:name`: replaces the set by everything that its parts name; empty is an error. */
+/** `PUT /pins/:name`: replaces the pin set with all items that the request names. An empty request is an error. */
 export const PinRequest = z.strictObject({
-  /** Texts of lock files. */
+  /** The contents of lock files. */
   lockFiles: z.array(z.string().max(1_000_000)).max(1_000).prefault([]),
-  /** Names of items as `GET /packages` gives them, or without platform, without version, without host: the default origin's. */
+  /** Item names as in `GET /packages`. Platform, version and host are optional. No host means the default origin. */
   items: z.array(z.string().max(600)).max(10_000).prefault([]),
-  /** Ids of jobs: everything that they fetched or found. If one is incomplete, nothing is removed from the set. */
+  /** IDs of jobs whose fetched or found items to pin. If a job is incomplete, nothing is removed from the set. */
   jobs: z.array(z.string().max(64)).max(1_000).prefault([]),
 })
 export type PinRequest = z.infer<typeof PinRequest>
@@ -77,11 +79,11 @@ export type PinRequest = z.infer<typeof PinRequest>
 export const PinSet = z.object({
   name: z.string(),
   updatedAt: time,
-  /** As given: an item without platform or version stands for all of it. */
+  /** The names as requested. A name without a platform or version covers all of them. */
   items: z.array(z.string()),
   /** The commits that its jobs found for git refs. `export` delivers these. */
   refs: z.array(WarmedRef).optional(),
-  /** Why the last job that was pinned did not provide all that was requested. It only added to the set. */
+  /** Why the last pinned job did not provide everything requested. Such a job only adds to the set. */
   incomplete: z.string().optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
@@ -90,13 +92,13 @@ export const PinSet = z.object({
 export type PinSet = z.infer<typeof PinSet>
 export const PinPage = page(PinSet)
 
-/** `POST /verify`: a job that hashes everything cached again. */
+/** `POST /verify`: starts a job that rehashes the cache. */
 export const VerifyRequest = z.strictObject({
-  /** Only items whose name begins so; empty for everything, orphans and dangling records too. */
+  /** Only items whose name starts with this. Empty means everything, including orphans and dangling records. */
   prefix: z.string().max(600).prefault(''),
-  /** Put right what can be: fetch damaged items again, remove orphans and dangling records. */
+  /** Fetch damaged items again, and remove orphans and dangling records. */
   repair: z.boolean().prefault(true),
-  /** Bytes per second; without it, the configured rate. */
+  /** Bytes per second. Defaults to the configured rate. */
   rate: z.int().positive().optional(),
 })
 export type VerifyRequest = z.infer<typeof VerifyRequest>

@@ -9,16 +9,16 @@ export const ExplainQuery = z.strictObject({
   policy: z.string().max(64).optional(),
 })
 
-/** One fact that an explanation rests on. */
+/** One finding on which an explanation is based. */
 export const Fact = z.object({
-  /** What was looked at, such as `policy`, `list`, `release` or `origin`. With a `part`, it is only a label for people. */
+  /** What was checked, such as `policy`, `list`, `release` or `origin`. If `part` is set, this is only a label. */
   about: z.string(),
   /** Set if the fact is about one `platform`, `archive`, `tag` or `ref` of several. Older servers do not send it. */
   part: z.object({ kind: z.string(), name: z.string() }).optional(),
   verdict: z.enum(['ok', 'missing', 'stale', 'hidden', 'refused', 'changed', 'damaged']),
   /** Set if a policy hides some versions of an address, and clients still get others. */
   isPartial: z.literal(true).optional(),
-  /** In words for people: what, why, what to do. */
+  /** A human-readable message: what happened, why, and what to do. */
   text: z.string(),
   code: z.string().optional(),
   upstreamUrl: z.string().optional(),

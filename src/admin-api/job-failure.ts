@@ -9,7 +9,7 @@ interface Strictness {
   readonly strict?: boolean | undefined
 }
 
-/** How many items of a job went wrong, including optional ones. */
+/** Includes optional items. */
 export function countBad({ outcomes }: Fixed<Job>): number {
   return outcomes.notPublished + outcomes.refused + outcomes.failed
 }
@@ -20,15 +20,19 @@ export function findJobFailure(job: Fixed<Job>, strictness: Strictness = {}): st
   return findFailure(countBad(job), job.coverage, strictness)
 }
 
-/** As `findJobFailure`, for a dry run. */
+/** Like `findJobFailure`, for a dry run. */
 export function findPlanFailure({ items, coverage }: Fixed<WarmPlan>, strictness: Strictness): string | undefined {
   const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held')
   return findFailure(unavailable.length, coverage, strictness)
 }
 
-function findFailure(bad: number, coverage: Fixed<Job>['coverage'], { strict }: Strictness): string | undefined {
+function findFailure(
+  failedCount: number,
+  coverage: Fixed<Job>['coverage'],
+  { strict }: Strictness,
+): string | undefined {
   const { optionalFailures = 0, notCoveredCount = 0 } = coverage ?? {}
-  if (bad > optionalFailures) return `${bad} of its items could not be fetched`
+  if (failedCount > optionalFailures) return `${failedCount} of its items could not be fetched`
   if (strict && notCoveredCount > 0) return 'not everything is covered; see coverage.notCovered'
   return undefined
 }

@@ -12,26 +12,26 @@ export const WarmedRef = z.object({
   /** The full name of a branch or tag, such as `refs/heads/main`, or the ID of the commit. */
   ref: z.string(),
   commit: z.string(),
-  /** When the origin was last seen with it. */
+  /** When the ref was last seen with this commit at the origin. */
   seenAt: time.optional(),
   /** True if a source called it as the default branch. */
   isDefault: z.boolean().optional(),
 })
 export type WarmedRef = z.infer<typeof WarmedRef>
 
-/** One thing that a job does. */
+/** One item that a job processes. */
 export const JobItem = z.object({
-  /** As `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or a module's `registry.terraform.io/a/b/c 1.0.0`. */
+  /** Such as `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64` or `registry.terraform.io/a/b/c 1.0.0`. */
   item: z.string(),
-  /** Null while it is not decided. */
+  /** Null while the item is pending. */
   outcome: JobOutcome.nullable(),
-  /** Why it was not successful, with an error code if there is one; or why a policy hides it. */
+  /** Why the item failed, or why a policy hides it. */
   reason: z.string().optional(),
   code: z.string().optional(),
-  /** So far. */
+  /** Bytes processed so far. */
   bytes,
   totalBytes: bytes.optional(),
-  /** Of a git repository, once the job is done. */
+  /** Set for a git repository, once the job is done. */
   refs: z.array(WarmedRef).optional(),
 })
 export type JobItem = z.infer<typeof JobItem>
@@ -55,14 +55,14 @@ export const Coverage = z.object({
   rootCount: z.int(),
   notCovered: z.array(NotCovered),
   notCoveredCount: z.int(),
-  /** How many of the failed items only optional roots and files need. The command exits with 0 despite them. */
+  /** How many failed items are needed only by optional roots and files. The command still exits with 0. */
   optionalFailures: z.int(),
-  /** Like `notCovered`, for what probably nobody needs. They do not fail `--strict`. */
+  /** Like `notCovered`, for dependencies that are probably not needed. They do not fail `--strict`. */
   warnings: z.array(NotCovered).optional(),
 })
 export type Coverage = z.infer<typeof Coverage>
 
-/** A piece of work that runs in the background. */
+/** A background job, without its items. */
 export const Job = z.object({
   id: z.string(),
   kind: z.enum(['warm', 'verify']),
@@ -77,7 +77,7 @@ export const Job = z.object({
   progress: z.object({ done: z.int(), total: z.int(), bytes, totalBytes: bytes.nullable() }),
   /** How many items had each outcome so far. */
   outcomes: z.record(JobOutcome, z.int()),
-  /** Of a warm job that has handled all its items. */
+  /** Set once a warm job has processed all its items. */
   coverage: Coverage.optional(),
 })
 export type Job = z.infer<typeof Job>
@@ -88,10 +88,13 @@ export const JobWithItems = Job.extend(page(JobItem).shape)
 /** `GET /jobs` */
 export const JobPage = page(Job)
 
-/** `GET /jobs/:id`: the page is that of the items; `outcome` picks those, `failed` meaning everything that went wrong. */
+/** `GET /jobs/:id` pages through the items. `outcome` filters them, and `failed` matches every kind of failure. */
 export const JobQuery = pageQuery.extend({ outcome: JobOutcome.optional() })
 
-/** `event: job` carries the job without its items, `event: item` one item; the last event is a `job` in a final state. */
+/**
+ * A `job` event has the job without its items. An `item` event has one item. The last event is a `job` in a final
+ * state.
+ */
 export const JobEvent = z.discriminatedUnion('event', [
   z.object({ event: z.literal('job'), data: Job }),
   z.object({ event: z.literal('item'), data: JobItem }),

@@ -11,7 +11,7 @@ export const PolicyQuery = pageQuery.extend({
 export const HiddenItem = z.object({
   item: z.string(),
   lastRequestedAt: time,
-  /** False if only policies with `enforce: false` object to it. */
+  /** False if the item violates only policies with `enforce: false`. */
   enforced: z.boolean(),
   reasons: z.array(z.string()),
 })

@@ -7,7 +7,7 @@ import { Fetch, UsageCoverage } from './usage.ts'
 export const PublishQuery = z.strictObject({
   /** `HOST/NAMESPACE/TYPE` or `HOST/NAMESPACE/NAME/SYSTEM`. */
   address: z.string().max(600),
-  /** Required for a module. The file names of a provider have it. */
+  /** Required for a module. For a provider, the file names contain the version. */
   version: z.string().max(130).optional(),
   /** Publishes a release that looks broken. */
   force: z.enum(['true', 'false']).optional(),
@@ -36,9 +36,9 @@ export const UnpublishPreview = z.object({
   version: z.string(),
   /** Null unless it was unpublished before. */
   unpublishedAt: time.nullable(),
-  /** Its files at the origin and in the cache of the mirror that responds, described for people. */
+  /** Human-readable descriptions of its files at the origin and in the responding mirror's cache. */
   copies: z.array(z.string()),
-  /** Names of the sets of pins that include it. They do not protect it. */
+  /** The pin sets that include the version. They do not protect it. */
   pins: z.array(z.string()),
   fetches: z.array(Fetch),
   /** False if `history.callers` is off. */

@@ -10,7 +10,7 @@ const scope = z
 /** `GET /stats` */
 export const StatisticsQuery = z.strictObject({ scope })
 
-/** `GET /packages`; `q` is looked for anywhere in the item's name. */
+/** `GET /packages`. `q` matches any part of the item's name. */
 export const PackageQuery = pageQuery.extend({
   scope,
   published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
@@ -28,7 +28,7 @@ const usage = {
   cachedAt: time,
   lastUsedAt: time.nullable(),
   hits: z.int(),
-  /** Names of the sets of pins that include it. */
+  /** The pin sets that include the item. */
   pins: z.array(z.string()),
 }
 
@@ -46,13 +46,13 @@ export const CachedPackage = z.object({
   /** `zh:` first, then `h1:` where it is computed. */
   hashes: z.array(z.string()),
   authentication: Authentication,
-  /** Where it came from, without query. */
+  /** The download URL, without its query string. */
   archiveUrl: z.string(),
   ...usage,
 })
 export type CachedPackage = z.infer<typeof CachedPackage>
 
-/** What a module's files call. Empty lists for one that calls nothing; null if its files could not be read. */
+/** The modules and providers that a module's files call. Null in place of this object means unreadable files. */
 export const ModuleCalls = z.object({
   modules: z.array(z.object({ source: z.string(), version: z.string().nullable() })),
   /** Sources that no registry serves: git and archives. */
@@ -88,7 +88,7 @@ const uncached = z.object({
   origin: z.string(),
   namespace: z.string(),
   version: z.string(),
-  /** Of its files at the origin. */
+  /** The size of its files at the origin. */
   size: bytes,
   publishedAt: time,
   cachedAt: z.null(),
@@ -135,11 +135,14 @@ export const CachedRepository = z
     item: z.string(),
     origin: z.string(),
     path: z.string(),
-    /** On the disk. */
+    /** The size on disk. */
     size: bytes,
-    /** How many tags stay at their first commits. */
+    /** How many tags are frozen at their first commits. */
     releaseTags: z.int(),
-    /** Release tags that had another commit at the last update since the start. `cached` is null for one that is left out. */
+    /**
+     * Release tags that pointed to another commit at the last update since startup. `cached` is null for a tag that is
+     * left out.
+     */
     movedTags: z.array(z.object({ tag: z.string(), cached: z.string().nullable(), offered: z.string().nullable() })),
     ...usage,
   })
@@ -186,7 +189,7 @@ export type ItemPage = z.infer<typeof ItemPage>
 
 /** `GET /origins` */
 export const OriginState = z.object({
-  /** As configured; patterns too. */
+  /** As configured. May be a pattern. */
   host: z.string(),
   /**
    * `unknown`: no request since the start. `well`, `failing`: the result of the last request. `backingOff`: a host
@@ -195,10 +198,13 @@ export const OriginState = z.object({
   health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
   lastAnswerAt: time.nullable(),
   lastError: z.object({ at: time, error: z.string(), code: z.string() }).nullable(),
-  /** What failed last is not requested again before this time. */
+  /** The last failed request is not retried before this time. */
   retryAt: time.nullable(),
   signatures: z.enum(['required', 'whenListed']),
-  /** Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires soon. */
+  /**
+   * Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires
+   * soon.
+   */
   key: z.object({ isUsable: z.boolean(), expiresAt: time.nullable(), warning: z.string().nullable() }).optional(),
   ...perCollection(z.int()),
 })
@@ -211,7 +217,7 @@ export type PrefetchFigures = z.infer<typeof PrefetchFigures>
 const total = z.object({ count: z.int(), bytes })
 const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: time }))
 
-/** What the bucket of a fleet has, and what all replicas together use most. */
+/** The contents of a fleet's bucket, and the most used items across all replicas. */
 export const FleetStatistics = z.object({
   indexedAt: time,
   packages: total,
@@ -222,7 +228,7 @@ export const FleetStatistics = z.object({
 })
 export type FleetStatistics = z.infer<typeof FleetStatistics>
 
-/** `GET /stats`: since the start, unless it says otherwise. */
+/** `GET /stats`. Counts are since startup, unless noted otherwise. */
 export const Statistics = z.object({
   replica,
   /** Only with `scope=fleet` in a fleet. */
@@ -232,7 +238,7 @@ export const Statistics = z.object({
   ...perCollection(z.object({ count: z.int().nullable(), bytes: bytes.nullable() })),
   /** Only if git repositories are served. */
   repositories: z.object({ count: z.int().nullable(), bytes: bytes.nullable() }).optional(),
-  /** Disk blocks of everything stored; null until it is added up. */
+  /** Disk usage of everything stored, measured in whole blocks. Null until it has been calculated. */
   disk: z.object({
     used: bytes.nullable(),
     reserved: bytes,
@@ -254,7 +260,10 @@ export const Statistics = z.object({
   quarantine: z.object({ files: z.int(), bytes }),
   /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
   prefetch: PrefetchFigures.optional(),
-  /** The last reload: why it was rejected, or null, and the changed keys that wait for a restart. Missing before the first. */
+  /**
+   * The last reload, if any. `error` says why it was rejected, and `needsRestart` lists changed settings that need a
+   * restart.
+   */
   reload: z.object({ at: time, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
   /** The warnings about the access rules that are in use. Missing if there are none. */
   accessWarnings: z.array(z.string()).optional(),

@@ -22,16 +22,16 @@ export const ImportQuery = z.strictObject({
  */
 export const SIGNED_IMPORT_MS = 6 * 3_600_000
 
-/** `GET /export`: which cached items; all conditions must match. */
+/** `GET /export`: selects the cached items that match all conditions. */
 export const ExportQuery = z.strictObject({
   layout,
   /** In a fleet: everything in the bucket and in this replica's directory, or only the latter. */
   scope: z.enum(['fleet', 'replica']).optional(),
-  /** Only items whose name begins so. */
+  /** Only items whose name starts with this. */
   prefix: z.string().max(600).prefault(''),
-  /** Only what this set of pins includes. */
+  /** Only items in this pin set. */
   pins: z.string().max(100).optional(),
-  /** Only what came at this moment or later. */
+  /** Only items that arrived at or after this time. */
   since: z.iso.datetime({ offset: true, error: 'expected a timestamp such as 2026-12-01T10:00:00Z' }).optional(),
 })
 
@@ -49,7 +49,7 @@ export type TransferGap = z.infer<typeof TransferGap>
 
 /** The trusted key that signed an export. */
 export const ExportSigner = z.object({
-  /** Of the primary key, in upper case. */
+  /** The fingerprint of the primary key, in upper case. */
   fingerprint: z.string(),
   userId: z.string(),
   signedAt: z.string(),
@@ -63,7 +63,7 @@ export function formatSigner({ userId, fingerprint }: Pick<ExportSigner, 'userId
   return `${userId} (${fingerprint})`
 }
 
-/** `POST /import`: everything that came, in its order, and what that changes for clients. */
+/** `POST /import`: all received items in order, and what the import changes for clients. */
 export const ImportResult = z.object({
   items: z.array(ImportedItem),
   next: z.null(),

@@ -1,6 +1,9 @@
 import type { UsageCoverage } from './usage.ts'
 
-/** What to know before concluding from a list of fetches that nobody uses something, in the words of commands and console. */
+/**
+ * Lists the caveats to read before concluding from the fetch history that an item is unused. Shown by commands and the
+ * console.
+ */
 export function describeCoverage(coverage: UsageCoverage, formatTime: (time: string) => string): string[] {
   const { since, droppedUntil, listedWithoutFetch: listed, similar, isFleet } = coverage
   const dropped =

@@ -24,7 +24,7 @@ export const Fetch = z.object({
 })
 export type Fetch = z.infer<typeof Fetch>
 
-/** What a list of fetches may lack. */
+/** How complete the fetch history is. */
 export const UsageCoverage = z.object({
   /** The history has the last fetch of every version that was fetched after this time. */
   since: time,

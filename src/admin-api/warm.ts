@@ -19,16 +19,19 @@ const Checkout = z.strictObject({
   location: z.strictObject({ directory: path.startsWith('/'), workTree: path.startsWith('/').optional() }).optional(),
   /** Called directories that are symbolic links, with the directories that they lead to. */
   links: z.record(path, path).optional(),
-  /** Environment variables that `init` will have: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. */
+  /** Environment variables for `init`: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. */
   environment: z.record(z.string().max(256), z.string().max(4_096)).optional(),
-  /** Says that `environment` has `-var` in `TF_CLI_ARGS`. Its only effect is that older mirrors, which would ignore that, reject it. */
+  /**
+   * Set if `TF_CLI_ARGS` in `environment` has `-var`. Older mirrors would ignore those arguments, and this field only
+   * makes them reject the request.
+   */
   hasArguments: z.literal(true).optional(),
-  /** Roots and files whose needs are best effort: items that only they need count in `coverage.optionalFailures`. */
+  /** Best-effort roots and files. Failed items that only they require count in `coverage.optionalFailures`. */
   optional: z
     .array(path)
     .max(2 * MAX_CONFIGURATION_FILES)
     .optional(),
-  /** What the sender could not read. It becomes part of `coverage`. An entry with `item` is also a failed item of the job. */
+  /** What the sender could not read, for `coverage`. An entry with `item` is also a failed item of the job. */
   notCovered: z.array(NotCovered).max(MAX_ENTRIES).optional(),
 })
 export type Checkout = z.infer<typeof Checkout>
@@ -40,9 +43,9 @@ export const WarmRequest = z.strictObject({
       z.strictObject({
         /** `hashicorp/aws`, or with a host before it. */
         source: z.string().max(512),
-        /** Exact, a constraint as Terraform reads it, or `latest`; without it, `latest`. */
+        /** An exact version, a Terraform version constraint, or `latest`. */
         version: z.string().max(512).prefault('latest'),
-        /** Instead of those of the whole request. */
+        /** Overrides the request's `platforms`. */
         platforms: platforms.optional(),
       }),
     )
@@ -52,11 +55,11 @@ export const WarmRequest = z.strictObject({
     .array(z.strictObject({ source: z.string().max(4_096), version: z.string().max(512).prefault('latest') }))
     .max(MAX_ENTRIES)
     .prefault([]),
-  /** Texts of `.terraform.lock.hcl` files. */
+  /** The contents of `.terraform.lock.hcl` files. */
   lockFiles: z.array(z.string().max(MAX_TEXT)).max(MAX_FILES).prefault([]),
   /**
-   * Path from the configuration's root to text: configuration, test, variable, lock, Stack and Terragrunt files. Local
-   * modules outside of the root begin with `../`.
+   * File contents by path from the configuration's root: configuration, test, variable, lock, Stack and Terragrunt
+   * files. Local modules outside the root start with `../`.
    */
   configuration: z
     .record(path, z.string().max(MAX_TEXT))
@@ -64,19 +67,19 @@ export const WarmRequest = z.strictObject({
       error: `more than ${MAX_CONFIGURATION_FILES} files`,
     })
     .prefault({}),
-  /** Directories of `configuration` that are configurations of their own; by default its root, the empty path. */
+  /** The root modules among the directories of `configuration`. Defaults to the top directory, the empty path. */
   configurationRoots: z.array(path).min(1).max(MAX_CONFIGURATION_FILES).optional(),
   checkout: Checkout.optional(),
   /**
-   * The client that will use what is warmed. It decides which registry an address without a host means. By default, the files
-   * of a configuration tell the client, and all other such addresses mean `defaultOrigin`.
+   * The client that will use the warmed items. It determines the registry of an address without a host. By default, a
+   * configuration's client is inferred from its files, and all other such addresses use `defaultOrigin`.
    */
   client: client.optional(),
   /** Several clients, in addition to `client`. */
   clients: z.array(client).max(2).optional(),
-  /** `OS_ARCH`; empty: those that the mirror's own machine would use, `linux_amd64`. `all` or `*`: all that are published. */
+  /** `OS_ARCH` values. Empty means `linux_amd64`. `all` or `*` means every published platform. */
   platforms: platforms.prefault([]),
-  /** Also what the modules call: registry modules and providers. */
+  /** Also warm the registry modules and providers that the modules call. */
   followModules: z.boolean().prefault(true),
   dryRun: z.boolean().prefault(false),
   /** Respond when the job has ended, with an error if the command would fail. The default with `pin` or `strict`. */
@@ -101,16 +104,16 @@ export const WarmQuery = z.strictObject({
   client: z.union([client, z.array(client).max(2)], { error: 'expected terraform or tofu' }).optional(),
 })
 
-/** Says so if there was nothing to warm. */
+/** Warns if there was nothing to warm. */
 const warnings = z.array(z.string()).optional()
 
-/** What a dry run tells of one item. */
+/** The result of a dry run for one item. */
 export const PlannedItem = z.object({
   item: z.string(),
-  /** `fetch`: it would be downloaded; `held`: it is cached; else why it cannot be fetched. */
+  /** `fetch`: it would be downloaded. `held`: it is cached. The other values say why it cannot be fetched. */
   outcome: z.enum(['fetch', 'held', 'notPublished', 'refused', 'failed']),
   reason: z.string().optional(),
-  /** Where it is known. */
+  /** Missing if unknown. */
   size: bytes.optional(),
 })
 export type PlannedItem = z.infer<typeof PlannedItem>
@@ -131,5 +134,5 @@ export const WarmStarted = Job.extend({ warnings })
 /** The response with `wait` (201): the job with a page of the items that failed, and the set that it pinned. */
 export const WarmResult = JobWithItems.extend({ pin: PinSet.optional(), warnings })
 
-/** The 422 of a request that waits: an error like all others, and the result. */
+/** The 422 response to a request that waits: the standard error fields, plus the result. */
 export const WarmFailure = z.union([WarmResult.extend(Problem.shape), WarmPlan.extend(Problem.shape)])

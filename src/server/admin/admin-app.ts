@@ -30,26 +30,31 @@ import { createUsageRoutes } from './usage-routes.ts'
 import { createWantedRoutes } from './wanted-routes.ts'
 import { createWarmRoutes } from './warm-routes.ts'
 
-const PUBLISH = `${ADMIN_BASE}/publish`
+const PUBLISH_PATH = `${ADMIN_BASE}/publish`
 
 export interface AdminAppParts extends Operations {
   readonly audit: AuditLog
   readonly observer: AdminObserver
   /** The version of the program. */
   readonly version: string
-  /** Fires when the mirror stops: streams of events end. */
+  /** Fires when the mirror stops, which ends event streams. */
   readonly stopping: AbortSignal
 }
 
 /**
- * Everything that the admin listener serves. It checks no token: `createAdminRequestListener` does, before anything of
- * a request is looked at.
+ * Creates all routes of the admin API. The app checks no token, because `createAdminRequestListener` does that before
+ * anything else.
  */
 export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
   const app = new OpenAPIHono<AdminEnv>({ strict: true })
-  app.use(accountForRoute, finishLate, auditChanges({ ...parts, actionOf: createActions(app) }), enforceRole)
-  app.use(except([`${ADMIN_BASE}/import`, PUBLISH], limitBodies()))
-  app.use(PUBLISH, limitTransfers('uploads to publish', 2))
+  app.use(
+    recordRoute,
+    awaitDeferredResponse,
+    auditChanges({ ...parts, actionOf: createActionLookup(app) }),
+    enforceRole,
+  )
+  app.use(except([`${ADMIN_BASE}/import`, PUBLISH_PATH], limitBodies()))
+  app.use(PUBLISH_PATH, limitTransfers('uploads to publish', 2))
   app.use(`${ADMIN_BASE}/import`, limitTransfers('imports', 2))
   app.use(`${ADMIN_BASE}/export`, limitTransfers('exports', 4))
   for (const routes of [
@@ -70,31 +75,31 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
     app.route(ADMIN_BASE, routes)
   }
   app.route(ADMIN_BASE, createDocumentRoutes(app, parts.version))
-  refuseOtherMethods(app)
+  rejectOtherMethods(app)
   app.notFound(() => {
     const message = `there is no route at this path; ${ADMIN_BASE}/openapi.json lists the routes of the admin API`
     throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: `${ADMIN_BASE}/` })
   })
   app.onError((error, context) => {
     const exchange = exchangeOf(context.env.incoming)
-    exchange.error = problemOf(error)
-    return problemResponse(exchange.error, exchange.id)
+    exchange.error = toAdminError(error)
+    return toErrorResponse(exchange.error, exchange.id)
   })
   return app
 }
 
-/** The routes as `METHOD path template`, as the app itself has them. */
+/** Lists the app's routes as `METHOD path-template`. */
 export function listRoutes(app: OpenAPIHono<AdminEnv>): readonly string[] {
   const routes = app.routes.filter(({ method }) => method !== 'ALL').map(({ method, path }) => `${method} ${path}`)
   return [...new Set(routes)]
 }
 
-const accountForRoute: MiddlewareHandler<AdminEnv> = async (context, next) => {
+const recordRoute: MiddlewareHandler<AdminEnv> = async (context, next) => {
   const { method, path } = context.req
   const isChange = method !== 'GET' && method !== 'HEAD'
   const change: Change = { target: path.slice(ADMIN_BASE.length + 1), isChange }
   context.set('change', change)
-  // The last one that matches; the first are for every path.
+  // Use the last match. The earlier matches are middleware for every path.
   const route = routePath(context, -1)
   context.set('route', route)
   exchangeOf(context.env.incoming).route = route === '/*' ? 'not found' : route
@@ -102,17 +107,20 @@ const accountForRoute: MiddlewareHandler<AdminEnv> = async (context, next) => {
   context.header('Cache-Control', 'no-store')
 }
 
-/** Waits only after the audit line is written and the body's share is free, so that a long wait holds up neither. */
-const finishLate: MiddlewareHandler<AdminEnv> = async (context, next) => {
+/** Waits after the audit line is written and the body's budget is released, so that a long wait delays neither. */
+const awaitDeferredResponse: MiddlewareHandler<AdminEnv> = async (context, next) => {
   await next()
   if (context.var.finish !== undefined && context.res.ok) context.res = await context.var.finish()
 }
 
-/** Decides by method and path alone, before the body is read, so that no route can forget it. `/metrics` is not in this app. */
+/**
+ * Decides by method and path alone, before the body is read, so that no route can skip the check. `/metrics` is not in
+ * this app.
+ */
 const enforceRole: MiddlewareHandler<AdminEnv> = async (context, next) => {
   const operator = operatorOf(context.env.incoming)
   const { name, role } = operator
-  const needed = context.req.path === PUBLISH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
+  const needed = context.req.path === PUBLISH_PATH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
   if (role !== needed && role !== 'write') {
     const message = `${name} has the role ${role}, and this request needs the role ${needed} (${roleSettingOf(operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
@@ -120,8 +128,8 @@ const enforceRole: MiddlewareHandler<AdminEnv> = async (context, next) => {
   await next()
 }
 
-/** The operations of the OpenAPI document, by method and path template. */
-function createActions(app: OpenAPIHono<AdminEnv>): (method: string, path: string) => string | undefined {
+/** Looks up an OpenAPI operation ID by method and path template. */
+function createActionLookup(app: OpenAPIHono<AdminEnv>): (method: string, path: string) => string | undefined {
   let actions: Map<string, string | undefined> | undefined
   return (method, path) => {
     actions ??= new Map(
@@ -135,8 +143,8 @@ function createActions(app: OpenAPIHono<AdminEnv>): (method: string, path: strin
   }
 }
 
-/** A path that is there with another method is told as such. */
-function refuseOtherMethods(app: OpenAPIHono<AdminEnv>): void {
+/** Responds with 405 if the path exists only with other methods. */
+function rejectOtherMethods(app: OpenAPIHono<AdminEnv>): void {
   const methods = Map.groupBy(
     app.routes.filter(({ method }) => method !== 'ALL'),
     ({ path }) => path,
@@ -150,10 +158,10 @@ function refuseOtherMethods(app: OpenAPIHono<AdminEnv>): void {
   }
 }
 
-/** What the errors of a request are in the admin API, where everything wrong with a request is one code. */
-function problemOf(error: unknown): Error {
+/** Converts every kind of bad request to the admin API's single code for that, `REQUEST_INVALID`. */
+function toAdminError(error: unknown): Error {
   if (error instanceof HTTPException) {
-    // The two that validation throws; there are no others here.
+    // Only validation throws an HTTPException here, in these two cases.
     const problem = error.status === 415 ? 'Content-Type: expected application/json' : 'body: expected JSON'
     return requestInvalid([problem], error)
   }
@@ -161,8 +169,8 @@ function problemOf(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error))
 }
 
-/** The response for any error: `Problem` as JSON. */
-function problemResponse(error: Error, requestId: string): Response {
+/** Builds the JSON response (`ApiErrorBody`) for any error. */
+function toErrorResponse(error: Error, requestId: string): Response {
   const { status, headers, body } = errorResponse(error, requestId)
   const { 'Terramirror-Cache': _, ...own } = headers
   return new Response(body, { status, headers: own })

@@ -2,9 +2,9 @@ import type { HttpEnv } from '../http/requests/exchange.ts'
 
 /** What a request changes, for the audit log. The handler fills it in as soon as it is known. */
 export interface Change {
-  /** What it is about: an item, a job, a set of pins; in words for people. */
+  /** A human-readable name of the affected item, job or pin set. */
   target: string
-  /** False: nothing changes, as in a dry run; then there is no line. */
+  /** False if nothing changes, as in a dry run. No audit line is written then. */
   isChange: boolean
   /** The names of the items that an import has added or a cleanup has removed. */
   items?: readonly string[]
@@ -16,7 +16,7 @@ export interface Change {
 export interface AdminEnv extends HttpEnv {
   Variables: {
     change: Change
-    /** Template of the path; `*` where none fits. */
+    /** The path template, or `*` if no route matches. */
     route: string
     /** Set by a handler that waits for its work. The result replaces the handler's response. */
     finish: (() => Promise<Response>) | undefined

@@ -21,8 +21,8 @@ export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'p
 }
 
 /**
- * The request listener of the admin API. A request without a valid token gets 401, whatever the method, the path and the
- * rest of the request: it is checked here, where no route can forget it, and before anything is looked at.
+ * Responds with 401 to every request without a valid token, whatever its method, path or content. The check runs here,
+ * before anything else, so that no route can skip it.
  */
 export function createAdminRequestListener(
   app: Pick<Hono<AdminEnv>, 'fetch'>,
@@ -42,7 +42,7 @@ export function createAdminRequestListener(
         requestId,
         ...('error' in caller && caller.name && { who: caller.name }),
       })
-      return unauthorized(incoming.url ?? '', caller)
+      return createUnauthorizedError(incoming.url ?? '', caller)
     },
   })
 }
@@ -65,7 +65,7 @@ export function accountForAdmin({
   }
 }
 
-function unauthorized(url: string, caller: TokenRefusal): Error {
+function createUnauthorizedError(url: string, caller: TokenRefusal): Error {
   if ('error' in caller) return caller.error
   if (caller.refusal === 'expired') {
     const expiredAt = new Date(caller.expires).toISOString()

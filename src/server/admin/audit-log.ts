@@ -13,16 +13,16 @@ export interface AuditEntry {
   /** The operation's name in the OpenAPI document. */
   readonly action: string
   readonly target: string
-  /** As in `AuditLine`. */
+  /** As in `AuditLogLine`. */
   readonly versions?: readonly string[]
   readonly versionCount?: number
   /** The user ID and fingerprint of the trusted key that signed an import. */
   readonly signer?: string
   readonly result: 'done' | 'refused' | 'failed'
-  /** Of the error, unless it was done. */
+  /** The error code, unless the result is `done`. */
   readonly code?: string
   readonly requestId: string
-  /** How many were rejected since the last such line, this one included. */
+  /** How many requests were denied since the last such line, including this one. */
   readonly attempts?: number
 }
 
@@ -33,21 +33,23 @@ export interface AuditLogParts {
   readonly onLine?: ((line: object) => void) | undefined
 }
 
-/** When there are so many lines, the older ones go … */
+/** The log is trimmed when it reaches this many lines. */
 const MAX_LINES = 25_000
-/** … and so many stay. */
 export const KEPT_LINES = 20_000
-/** Requests without a token must not be able to push out the lines of those with one. */
-const UNAUTHORIZED_EVERY_MS = 60_000
+/** Unauthenticated requests must not be able to push other lines out of the log. */
+const UNAUTHORIZED_INTERVAL_MS = 60_000
 
-/** Records who changed what, when, and with which result: one line per change, in the state store. The oldest lines are dropped. */
+/**
+ * Records who changed what, when, and with which result, as one line per change in the state store. The oldest lines
+ * are dropped.
+ */
 export class AuditLog {
   readonly #journal: Journal
   readonly #now: () => number
   readonly #onLine: AuditLogParts['onLine']
   #lines = 0
-  /** One after the other, so that no line is written between the reading and the replacing of a trim. */
-  #last: Promise<unknown> = Promise.resolve()
+  /** Serializes writes, so that no line is appended while a trim reads and replaces the journal. */
+  #lastWrite: Promise<unknown> = Promise.resolve()
   #unauthorized = { notedAt: Number.NEGATIVE_INFINITY, attempts: 0 }
 
   private constructor({ journal, now, onLine }: AuditLogParts) {
@@ -56,7 +58,7 @@ export class AuditLog {
     this.#now = now
   }
 
-  /** Continues what is there. The journal belongs to the caller. */
+  /** Appends to the existing lines. The caller owns the journal. */
   static async open(parts: AuditLogParts): Promise<AuditLog> {
     const audit = new AuditLog(parts)
     for await (const _ of parts.journal.read()) audit.#lines += 1
@@ -65,7 +67,7 @@ export class AuditLog {
 
   /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   record(entry: AuditEntry): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       if (this.#lines >= MAX_LINES) await this.#trim()
       const line = { at: new Date(this.#now()).toISOString(), ...entry, target: redactLinks(entry.target) }
       this.#onLine?.(line)
@@ -79,17 +81,20 @@ export class AuditLog {
     const state = this.#unauthorized
     state.attempts += 1
     const sinceMs = this.#now() - state.notedAt
-    // Less than nothing: the clock was set back.
-    if (sinceMs >= 0 && sinceMs < UNAUTHORIZED_EVERY_MS) return
+    // A negative value means that the clock was set back.
+    if (sinceMs >= 0 && sinceMs < UNAUTHORIZED_INTERVAL_MS) return
     const { attempts } = state
     Object.assign(state, { notedAt: this.#now(), attempts: 0 })
     const line = { who: null, action: 'authenticate', target: '', result: 'refused', code: 'UNAUTHORIZED' } as const
-    // The log has every single one; a full disk is no reason to send another response.
-    // One name must not stand for the attempts of others.
+    // Ignore errors: the request log has every attempt, and a full disk must not change the response.
+    // A line that counts several attempts has no name, because they may come from different callers.
     await this.record({ ...line, ...entry, ...(attempts > 1 && { who: null }), attempts }).catch(() => undefined)
   }
 
-  /** The stored lines, the oldest first, including those that are being recorded now. @throws as `Journal.read` */
+  /**
+   * Yields the stored lines, oldest first, including pending writes.
+   * @throws the same errors as `Journal.read`
+   */
   async *read(onDamage: () => void): AsyncIterable<unknown> {
     await this.idle()
     yield* this.#journal.read(onDamage)
@@ -97,12 +102,12 @@ export class AuditLog {
 
   /** Resolves when everything is written. */
   async idle(): Promise<void> {
-    await this.#last
+    await this.#lastWrite
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#last.then(work)
-    this.#last = done.catch(() => undefined)
+  #enqueue(work: () => Promise<void>): Promise<void> {
+    const done = this.#lastWrite.then(work)
+    this.#lastWrite = done.catch(() => undefined)
     return done
   }
 

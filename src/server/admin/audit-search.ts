@@ -35,10 +35,10 @@ export async function searchAudit(
       onDamage()
       continue
     }
-    // Earlier releases wrote some targets as they were given.
+    // Older releases wrote some targets without redaction.
     line.target = redactLinks(line.target)
     since ??= line.at
-    hasReachedCursor ||= keyOf(line) === after
+    hasReachedCursor ||= toCursorKey(line) === after
     if (!hasReachedCursor && matches(line)) found.push(line)
   }
   if (after !== undefined && !hasReachedCursor) {
@@ -49,12 +49,12 @@ export async function searchAudit(
   const last = items.at(-1)
   return {
     items,
-    next: last && found.length > limit ? keyOf(last) : undefined,
+    next: last && found.length > limit ? toCursorKey(last) : undefined,
     coverage: { since, mayHaveDropped: count >= KEPT_LINES, hasDamagedLines, ...(replica && { replica }) },
   }
 }
 
-function keyOf({ at, requestId, action }: AuditLine): string {
+function toCursorKey({ at, requestId, action }: AuditLine): string {
   return `${at} ${requestId} ${action}`
 }
 

@@ -20,13 +20,14 @@ const MAX_PREFIX_LENGTH = 600
 export interface AuditParts {
   readonly audit: AuditLog
   readonly observer: AdminObserver
-  /** Names the operation of a request by method and path; undefined if that is none. */
+  /** Returns the operation ID for a method and path, or undefined if there is no such operation. */
   readonly actionOf: (method: string, path: string) => string | undefined
 }
 
 /**
- * Writes one line for each change and each export, also if it was rejected or failed, before the response. A change that
- * cannot be recorded is reported as a failure, though it was made. An export continues, so that a full disk can be rescued.
+ * Writes one line for each change and each export before the response, even if the request was rejected or failed. A
+ * change that cannot be recorded is reported as a failure, although it was made. An export continues, so that data can
+ * be rescued from a full disk.
  */
 export function auditChanges({ audit, observer, actionOf }: AuditParts): MiddlewareHandler<AdminEnv> {
   return async (context, next) => {
@@ -55,7 +56,7 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
     } catch (failure) {
       observer.auditFailed()
       if (!change.isChange) return
-      // Else Hono would put the headers of the response that is not sent on the one that is.
+      // Otherwise Hono would copy the headers of the discarded response to the error response.
       context.res = undefined
       throw failure
     }

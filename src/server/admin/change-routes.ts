@@ -86,7 +86,7 @@ const refresh = createRoute({
 type Parts = Pick<Operations, 'purge' | 'refresh'>
 
 /** The routes that change the cache: `DELETE /packages`, `DELETE /modules`, `/refresh`. */
-export function createChangeRoutes({ purge, refresh: refreshing }: Parts): OpenAPIHono<AdminEnv> {
+export function createChangeRoutes({ purge, refresh: refresher }: Parts): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   const remove = (
     change: AdminEnv['Variables']['change'],
@@ -112,13 +112,13 @@ export function createChangeRoutes({ purge, refresh: refreshing }: Parts): OpenA
     const { accept, ...rest } = splitVersion(context.req.valid('json'))
     context.var.change.target = redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH)
     try {
-      return context.json(plain<RefreshResult>(await refreshing.refresh(rest, { accept })), 200)
+      return context.json(plain<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
       const exchange = exchangeOf(context.env.incoming)
       exchange.error = error
-      const refusal = { ...errorDocument(error, exchange.id), ...changedResult(error.fields) }
-      return context.json(plain<RefreshRefusal>(refusal), 409)
+      const conflict = { ...errorDocument(error, exchange.id), ...changedResult(error.fields) }
+      return context.json(plain<RefreshRefusal>(conflict), 409)
     }
   })
   return routes

@@ -18,7 +18,7 @@ const route = createRoute({
   responses: { 200: jsonResponse(CleanupResult, 'What was removed, or with `dryRun` would be.'), default: failure },
 })
 
-/** `/purge`. It stops when the client leaves, or when `stopping` fires. */
+/** `/purge`. A cleanup stops when the client disconnects, or when `stopping` fires. */
 export function createCleanupRoutes({
   cleanup,
   stopping,

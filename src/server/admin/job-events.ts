@@ -5,13 +5,13 @@ import type { JobEvent } from '../../admin-api/jobs.ts'
 import { exchangeOf } from '../http/requests/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 
-/** Fronts and clients close a connection on which nothing comes. */
+/** Reverse proxies and clients close idle connections. */
 const KEEP_ALIVE_MS = 15_000
 const FINAL_STATES: readonly string[] = ['done', 'failed', 'cancelled']
 
 /**
- * Sends what happens to a job as server-sent events, until its last one, the client leaves, or the mirror stops. Nothing
- * is read ahead: a slow reader keeps one event here, and the backlog of `events`.
+ * Streams a job's progress as server-sent events until the job ends, the client disconnects, or the mirror stops.
+ * Nothing is read ahead, so a slow reader retains only one event here, plus the backlog of `events`.
  */
 export function sendJobEvents(
   context: Context<AdminEnv>,
@@ -20,14 +20,14 @@ export function sendJobEvents(
   keepAliveMs = KEEP_ALIVE_MS,
 ): Response {
   const { incoming, outgoing } = context.env
-  const left = new AbortController()
-  outgoing.once('close', () => left.abort())
-  if (outgoing.destroyed) left.abort()
+  const disconnected = new AbortController()
+  outgoing.once('close', () => disconnected.abort())
+  if (outgoing.destroyed) disconnected.abort()
   const exchange = exchangeOf(incoming)
   const onSent = (bytes: number): void => {
     exchange.sentBytes += bytes
   }
-  const signal = AbortSignal.any([left.signal, stopping])
+  const signal = AbortSignal.any([disconnected.signal, stopping])
   const frames = streamFrames(events(signal), { signal, keepAliveMs, onSent })
   return new Response(ReadableStream.from(frames) as BodyInit, {
     headers: { 'Content-Type': 'text/event-stream', 'X-Accel-Buffering': 'no' },
@@ -48,7 +48,7 @@ async function* streamFrames(
   try {
     let next = iterator.next()
     while (!signal.aborted) {
-      const result = await withinTime(next, keepAliveMs, signal)
+      const result = await raceWithTimeout(next, keepAliveMs, signal)
       if (result?.done) return
       const frame = Buffer.from(result === undefined ? ': \n\n' : formatEvent(result.value))
       onSent(frame.length)
@@ -65,8 +65,8 @@ async function* streamFrames(
   }
 }
 
-/** Undefined when nothing came in time, or the signal fired. */
-async function withinTime<T>(promise: Promise<T>, ms: number, signal: AbortSignal): Promise<T | undefined> {
+/** Resolves to undefined on timeout or abort. */
+async function raceWithTimeout<T>(promise: Promise<T>, ms: number, signal: AbortSignal): Promise<T | undefined> {
   const waited = Promise.withResolvers<undefined>()
   const end = (): void => waited.resolve(undefined)
   const timer = setTimeout(end, ms)

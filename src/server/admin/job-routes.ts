@@ -69,13 +69,13 @@ const verify = createRoute({
 })
 
 export type JobRouteParts = Pick<Operations, 'jobs' | 'verify'> & {
-  /** Where the routes are, for `Location`. */
+  /** The base path of the routes, for `Location`. */
   readonly base: string
-  /** Fires when the mirror stops: streams of events end. */
+  /** Fires when the mirror stops, which ends event streams. */
   readonly stopping: AbortSignal
 }
 
-/** Jobs, and what begins them: `/jobs`, `/verify`. */
+/** `/jobs`, and `/verify`, which starts a job. */
 export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRouteParts): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   routes.openapi(list, async (context) => {
@@ -90,7 +90,7 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   })
   routes.openapi(events, async (context) => {
     const { id } = context.req.valid('param')
-    // A job that is not there is a problem, not a stream that ends.
+    // An unknown job must get an error response, not an empty stream.
     await jobs.get(id)
     return sendJobEvents(context, (signal) => jobs.events(id, signal), stopping)
   })

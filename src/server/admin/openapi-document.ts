@@ -16,8 +16,8 @@ import { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
 import type { AdminEnv } from './admin-env.ts'
 import { createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
 
-/** What has a name of its own in the document. Generated clients use these names, so they stay as they were published. */
-const NAMED: Readonly<Record<string, z.ZodType>> = {
+/** The schemas under `components`. Generated clients use these names, so they must not change. */
+const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   Problem,
   Authentication,
   Job,
@@ -72,24 +72,24 @@ function describeApp(app: OpenAPIHono<AdminEnv>, version: string) {
       description: 'Inspects and manages a mirror. Every request needs the bearer token.',
     },
   })
-  const names = new Map(Object.entries(describeNamed()).map(([name, schema]) => [JSON.stringify(schema), name]))
+  const names = new Map(Object.entries(generateNamedSchemas()).map(([name, schema]) => [JSON.stringify(schema), name]))
   const schemas = Object.fromEntries(
-    Array.from(names, ([text, name]) => [name, referToNamed(JSON.parse(text), names, name)]),
+    Array.from(names, ([text, name]) => [name, replaceWithRefs(JSON.parse(text), names, name)]),
   )
   const { openapi, info, paths } = JSON.parse(JSON.stringify(document))
   return {
     openapi: String(openapi),
     info: info as Json,
     security: [{ token: [] }],
-    paths: referToNamed(paths, names),
+    paths: replaceWithRefs(paths, names),
     components: { schemas, securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
   }
 }
 
 /** Each named schema as the generator writes it inline. */
-function describeNamed(): Readonly<Record<string, unknown>> {
+function generateNamedSchemas(): Readonly<Record<string, unknown>> {
   const app = new OpenAPIHono()
-  for (const [name, schema] of Object.entries(NAMED)) {
+  for (const [name, schema] of Object.entries(NAMED_SCHEMAS)) {
     app.openAPIRegistry.registerPath({
       method: 'get',
       path: `/${name}`,
@@ -98,18 +98,18 @@ function describeNamed(): Readonly<Record<string, unknown>> {
   }
   const paths = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } }).paths ?? {}
   return Object.fromEntries(
-    Object.keys(NAMED).map((name) => {
+    Object.keys(NAMED_SCHEMAS).map((name) => {
       const described = paths[`/${name}`]?.get?.responses?.['200']
       return [name, described?.content?.['application/json']?.schema]
     }),
   )
 }
 
-/** Puts a reference wherever a named schema stands, but for the one that is `being` described. */
-function referToNamed(value: Json, names: ReadonlyMap<string, string>, being?: string): Json {
+/** Replaces each named schema with a `$ref`, except for `ownName`, the schema that is being defined. */
+function replaceWithRefs(value: Json, names: ReadonlyMap<string, string>, ownName?: string): Json {
   if (typeof value !== 'object' || value === null) return value
   const name = names.get(JSON.stringify(value))
-  if (name !== undefined && name !== being) return { $ref: `#/components/schemas/${name}` }
-  if (Array.isArray(value)) return value.map((item) => referToNamed(item, names))
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, referToNamed(item, names)]))
+  if (name !== undefined && name !== ownName) return { $ref: `#/components/schemas/${name}` }
+  if (Array.isArray(value)) return value.map((item) => replaceWithRefs(item, names))
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, replaceWithRefs(item, names)]))
 }

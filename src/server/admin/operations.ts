@@ -39,12 +39,12 @@ import type { PreparedExport } from '../operations/transfer/export.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { TransferReport } from '../operations/transfer/transfer-report.ts'
 
-/*
- * What an operator can do, as the admin app needs it: the use cases of `mirror`, put together in `src/server/startup/admin-operations.ts`.
+/**
+ * The operations that the admin app needs, which `src/server/startup/admin-operations.ts` assembles from the use cases.
  * Results have the types of `admin-api/`. Errors are `MirrorError`s.
  */
 
-/** Which part of a list: what comes behind `after`, at most `limit`. */
+/** Selects at most `limit` entries that follow the entry `after`. */
 export interface PageRequest {
   readonly after?: string
   readonly limit: number
@@ -52,20 +52,20 @@ export interface PageRequest {
 
 type Awaitable<T> = Fixed<T> | Promise<Fixed<T>>
 
-/** Pieces of work that run in the background. */
+/** Lists, follows and cancels background jobs. */
 export interface JobOperations {
   list(page: PageRequest): Awaitable<ListPage<Job>>
-  /** @throws MirrorError `ITEM_NOT_FOUND`, as all below */
+  /** @throws MirrorError `ITEM_NOT_FOUND`, as do all methods below */
   get(id: string): Awaitable<Job>
   items(id: string, page: PageRequest & { readonly outcome?: JobOutcome }): Awaitable<ListPage<JobItem>>
-  /** From how it stands now to its end. Keeps a bounded backlog for slow readers. */
+  /** Yields the job's current state, then its events until it ends. Keeps a bounded backlog for slow readers. */
   events(id: string, signal: AbortSignal): AsyncIterable<Fixed<JobEvent>>
   cancel(id: string): Awaitable<Job>
 }
 
 /** Everything that the admin API offers. */
 export interface Operations {
-  /** Only in a fleet: the name of this replica, whose directory `stock` and `statistics` describe. */
+  /** Only in a fleet: the name of this replica, whose directory `cacheListing` and `statistics` describe. */
   readonly replica?: string | undefined
   readonly jobs: JobOperations
   readonly warm: {
@@ -73,7 +73,7 @@ export interface Operations {
     start(request: WarmRequest): Promise<Fixed<Job>>
   }
   readonly verify: { start(request: VerifyRequest): Promise<Fixed<Job>> }
-  /** What the bucket has; undefined without other replicas. Every method throws MirrorError `BUCKET_*`. */
+  /** The bucket's contents. Undefined outside a fleet. Every method throws MirrorError `BUCKET_*`. */
   readonly fleet?:
     | {
         list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>>
@@ -85,7 +85,7 @@ export interface Operations {
     listPackages(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedPackage>>>
     listModules(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedModule>>>
   }
-  /** Adds what in-house origins have beyond the cache to a page of `stock` or `fleet`. */
+  /** Adds the uncached items of in-house origins to a page from `cacheListing` or `fleet`. */
   readonly withPublished: <Row extends { readonly item: string }>(
     page: ListPage<Row>,
     query: StockQuery & { readonly kind: ItemKind; readonly details: boolean },
@@ -115,27 +115,27 @@ export interface Operations {
     run(request: CleanupRequest, signal: AbortSignal, onRemoved: (name: string) => void): Promise<CleanupResult>
   }
   readonly refresh: {
-    /** @throws MirrorError `ACCEPT_REQUIRED` where there are other bytes and `accept` was not given */
+    /** @throws MirrorError `ACCEPT_REQUIRED` if the content differs and `accept` is not set */
     refresh(
       request: Omit<RefreshRequest, 'accept'>,
       options: { readonly accept: boolean },
     ): Promise<Fixed<RefreshResult>>
   }
   readonly export: {
-    /** @throws MirrorError `ITEM_NOT_FOUND` without such a set of pins; why a lost file could not be fetched again */
+    /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown pin set, or the error from refetching a lost file */
     prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport>
   }
   readonly import: {
     /**
-     * @throws MirrorError `REQUEST_INVALID` if it is no export, or no whole one; `EXPORT_UNVERIFIED`; what `archive`
-     * throws
+     * @throws MirrorError `REQUEST_INVALID` if the input is not a complete export, `EXPORT_UNVERIFIED`, or any error
+     *   from `archive`
      */
     take(
       archive: AsyncIterable<Uint8Array>,
       signal: AbortSignal,
       options: {
         readonly layout: 'export' | 'mirror'
-        /** As a signature file has it, or in base64. */
+        /** The contents of a signature file, or base64. */
         readonly signature?: Uint8Array | undefined
         /** Called before anything is imported, so that a failed import has a signer too. */
         readonly onVerified?: (signer: ExportSigner) => void
@@ -143,8 +143,9 @@ export interface Operations {
     ): Promise<TransferReport & { readonly items: ImportedItem[]; readonly signer?: ExportSigner }>
   }
   /**
-   * Calls `authorize` with each further address under which the item would be served.
-   * @throws MirrorError `REQUEST_INVALID` with all that is wrong with the files; `VERSION_EXISTS`; what `authorize` throws
+   * Calls `authorize` with each additional address under which the item would be served.
+   * @throws MirrorError `REQUEST_INVALID` with all problems in the files, `VERSION_EXISTS`, or any error from
+   *   `authorize`
    */
   readonly publish: (
     item: ItemScope,
@@ -165,7 +166,7 @@ export interface Operations {
     proposeEdits(address: string, version: Version): Promise<PolicyEdits | undefined>
   }
   readonly policy: {
-    /** @throws MirrorError `ITEM_NOT_FOUND` without such a policy */
+    /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown policy */
     listHidden(
       query: PageRequest & { readonly policy: string | undefined; readonly days: number },
     ): Promise<ListPage<Fixed<HiddenItem>>>

@@ -10,11 +10,14 @@ import type { Decision, IdentityMatch } from '../access/gate.ts'
 export interface Operator {
   /** The name in the log and the audit: that of the token, or the person or project in a JWT. */
   readonly name: string
-  /** `metrics` allows only `/metrics`; `read` allows GET and HEAD; `write` allows everything; `publish` allows only `/publish`. */
+  /**
+   * `metrics` allows only `/metrics`, and `publish` only `/publish`. `read` allows GET and HEAD. `write` allows
+   * everything.
+   */
   readonly role: 'metrics' | 'read' | 'write' | 'publish'
   /** What the role `publish` may publish. */
   readonly addresses?: readonly AddressPattern[]
-  /** Set if the role is that of an identity. Unlike the name, these two cannot be mistaken for another operator. */
+  /** Set if the role comes from an OIDC identity. Unlike the name, this pair identifies the operator uniquely. */
   readonly oidc?: { readonly identity: string; readonly subject: string }
 }
 
@@ -36,7 +39,7 @@ export interface MainToken {
   readonly name: string
 }
 
-/** Why a request has no operator. For a JWT, `error` says it. */
+/** Why a request was not authenticated. For a JWT, `error` has the details. */
 export type TokenRefusal =
   | { readonly refusal: 'missing' | 'wrong' }
   | { readonly refusal: 'expired'; readonly name: string; readonly expires: number }
@@ -66,7 +69,7 @@ export class Operators {
     this.#named = Object.entries(named).map(([name, operator]) => ({ ...operator, name }))
   }
 
-  /** Finds the operator of a request by its bearer token, and remembers it for `operatorOf`. Never rejects. */
+  /** Finds a request's operator by its bearer token, and stores it for `getRequestOperator`. Never rejects. */
   async authenticate(incoming: IncomingMessage): Promise<Operator | TokenRefusal> {
     const { authorization, [REQUIRE_IDENTITY_HEADER]: requiredIdentity } = incoming.headers
     if (authorization === undefined) return { refusal: 'missing' }
@@ -90,7 +93,7 @@ export class Operators {
     return operator
   }
 
-  /** All operators with a static token, also an expired one, as they may be shown: without the token's hash. */
+  /** Lists all operators with a static token, including expired ones. Omits the token hashes, for display. */
   describe(): Omit<TokenOperator, 'sha256'>[] {
     return [this.#main, ...this.#named].map(({ sha256: _, ...shown }) => shown)
   }
@@ -125,7 +128,7 @@ export class Operators {
   }
 }
 
-/** The operator that the holder of an identity's token is. Undefined if the identity has no admin role. */
+/** Returns undefined if the identity has no admin role. */
 export function operatorFor({ identity: { name, admin }, holder }: IdentityMatch): Operator | undefined {
   return admin && { ...admin, name: nameOf(holder) || name, oidc: { identity: name, subject: holder.subject } }
 }
@@ -135,12 +138,11 @@ export function roleSettingOf({ oidc }: Operator): string {
   return oidc === undefined ? 'admin.tokens' : `admin of the identity ${oidc.identity}`
 }
 
-/** Makes `operatorOf` return this operator for a request. */
 export function attributeTo(incoming: IncomingMessage, operator: Operator): void {
   authenticated.set(incoming, operator)
 }
 
-/** The operator of a request that `Operators.authenticate` has accepted. */
+/** Returns the operator of a request that `OperatorAuthenticator.authenticate` has accepted. */
 export function operatorOf(incoming: IncomingMessage): Operator {
   const operator = authenticated.get(incoming)
   if (operator === undefined) throw new Error('this request was not authenticated')

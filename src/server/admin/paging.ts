@@ -3,23 +3,23 @@ import type { ListPage } from '../cache/list-page.ts'
 import type { PageRequest } from './operations.ts'
 import { plain } from './route.ts'
 
-/** The page that a client requests: `cursor` is what it was given as `next`, and nothing else to it. */
+/** The page that a client requests. `cursor` is the opaque `next` value of the previous page. */
 interface PageQuery {
   readonly cursor?: string | undefined
   readonly limit: number
 }
 
-/** Which part of a list a client requests. A cursor that we never gave is one like any other: behind some name. */
+/** Decodes the cursor. A cursor that the mirror never issued is not an error: it decodes to some name too. */
 export function pageRequest({ cursor, limit }: PageQuery): PageRequest {
   return { limit, ...(cursor === undefined ? {} : { after: Buffer.from(cursor, 'base64url').toString() }) }
 }
 
-/** As `pageOf`, for a page of the bucket. */
+/** Like `toPageResponse`, for a page of the bucket's contents. */
 export function fleetPageOf<Item>(page: ListPage<Item> & { readonly indexedAt: string }) {
   return { ...pageOf<Item>(page as ListPage<Fixed<Item>>), indexedAt: page.indexedAt }
 }
 
-/** The document of a part of a list that continues after a name. */
+/** Builds the response body for a page, with the name to continue after encoded as a cursor. */
 export function pageOf<Item>({ items, next }: ListPage<Fixed<Item>>): { items: Item[]; next: string | null } {
   const cursor = next === undefined ? null : Buffer.from(next).toString('base64url')
   return { items: items.map((item) => plain<Item>(item)), next: cursor }

@@ -50,7 +50,7 @@ const unpin = createRoute({
   responses: { 204: { description: 'The set was deleted.' }, default: failure },
 })
 
-/** Sets of items that stay: `/pins`. */
+/** Pin sets: `/pins`. */
 export function createPinRoutes({ pins }: Pick<Operations, 'pins'>): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   routes.openapi(listPins, async (context) => {

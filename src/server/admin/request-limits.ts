@@ -8,7 +8,7 @@ import { measureJson } from '../../terraform/protocol/json-size.ts'
 import type { AdminEnv } from './admin-env.ts'
 import { requestInvalid } from './request-problems.ts'
 
-/** Lock files and configurations of a whole company. */
+/** Enough for the lock files and configurations of a whole company. */
 const MAX_BODY_BYTES = 32_000_000
 /** The largest request leaves room for small ones. */
 const TOTAL_BODY_BYTES = 40_000_000
@@ -17,17 +17,17 @@ const MIN_SHARE_BYTES = 250_000
 const MAX_VALUES = 250_000
 /** Commands wait a minute for a response. */
 const BODY_WAIT_MS = 30_000
-/** For a body to arrive, while it holds its share. */
+/** How long a body may take to arrive while it holds its share of the budget. */
 const RECEIVE_MS = 300_000
-/** Commands wait five minutes for a transfer to move. */
+/** Commands wait five minutes for a transfer to make progress. */
 const TRANSFER_WAIT_MS = 240_000
 /** An upload may fall this far behind `MIN_BYTES_PER_SECOND`. */
 const MAX_LAG_MS = 20_000
 const MIN_BYTES_PER_SECOND = 10_000
 
 /**
- * Reads the JSON body of a request once it fits into the total, and holds its share until the handler returns. Rejects a body
- * that is too large, or of unknown size, before any of it is read.
+ * Reads a request's JSON body once it fits into the shared budget, and holds that share until the handler returns.
+ * Rejects a body that is too large, or of unknown size, before reading any of it.
  */
 export function limitBodies(): MiddlewareHandler<AdminEnv> {
   const name = `admin requests (${TOTAL_BODY_BYTES / 1_000_000} MB together)`
@@ -70,8 +70,9 @@ export function limitTransfers(name: string, total: number): MiddlewareHandler<A
 }
 
 /**
- * Passes on a body as long as it arrives at a minimum rate, so that a stalled client cannot keep its turn from the others. Only
- * the time spent waiting for the client counts. @throws MirrorError `REQUEST_INVALID`
+ * Passes a body through as long as it arrives at a minimum rate, so that a stalled client cannot occupy a slot. Only
+ * the time spent waiting for the client counts.
+ * @throws MirrorError `REQUEST_INVALID`
  */
 export async function* atMinimumRate(body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
   let creditMs = MAX_LAG_MS

@@ -6,7 +6,7 @@ import { invalidRequest } from './request-problems.ts'
 
 const PARTS: Readonly<Record<string, 'body' | 'query' | 'path'>> = { json: 'body', query: 'query', param: 'path' }
 
-/** An empty set of routes. What does not fit a route's schemas is rejected with all that is wrong with it. */
+/** Creates an empty router. A request that fails a route's schemas is rejected with all validation errors. */
 export function createRoutes(): OpenAPIHono<AdminEnv> {
   return new OpenAPIHono<AdminEnv>({
     defaultHook: (result) => {
@@ -16,8 +16,8 @@ export function createRoutes(): OpenAPIHono<AdminEnv> {
 }
 
 /**
- * A route with its place in the OpenAPI document. `operationId` is also the action in the audit. A route without a
- * `query` takes none.
+ * Defines a route and its OpenAPI entry. `operationId` is also the action in the audit log. A route without `query`
+ * takes no query parameters.
  */
 export function createRoute<
   Path extends string,
@@ -26,22 +26,21 @@ export function createRoute<
   return createTypedRoute(config)
 }
 
-/** The query of a route that takes none. */
 export const noQuery = z.strictObject({})
 
 export function body<Schema extends z.ZodType>(schema: Schema) {
   return { required: true, content: { 'application/json': { schema } } } as const
 }
 
-/** A response with a JSON document. */
+/** Describes a JSON response for the OpenAPI document. */
 export function jsonResponse<Schema extends z.ZodType>(schema: Schema, description: string) {
   return { description, content: { 'application/json': { schema } } } as const
 }
 
-/** Every response that is not a success. */
+/** The OpenAPI description of every error response. */
 export const failure = jsonResponse(Problem, 'What went wrong, why, and what to do.')
 
-/** A document as Hono's types take it. Hono does not change it either. */
-export function plain<T>(document: Fixed<T>): T {
-  return document as T
+/** Casts away `readonly` for Hono's types. Hono does not modify the value. */
+export function plain<T>(value: Fixed<T>): T {
+  return value as T
 }

@@ -97,7 +97,7 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
   const scope = parts.replica === undefined ? {} : { replica: parts.replica }
   const fleetFor = (query: z.output<typeof StatisticsQuery>) => (query.scope === 'fleet' ? parts.fleet : undefined)
   const list = async (kind: ItemKind, query: ListQuery, signal: AbortSignal) => {
-    const selection = queryOf(inLowercase(kind, query))
+    const selection = toListingQuery(lowercaseFilters(kind, query))
     const shared = await fleetFor(query)?.list(kind, selection, signal)
     const cached: ListPage<{ item: string }> =
       shared ?? (await parts.stock[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
@@ -139,14 +139,14 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
 }
 
 /** Hosts and the addresses of providers are not case-sensitive, and are stored in lowercase. */
-function inLowercase(kind: ItemKind, query: ListQuery): ListQuery {
+function lowercaseFilters(kind: ItemKind, query: ListQuery): ListQuery {
   const { origin, namespace, type } = query
   const provider = kind === 'provider' && { namespace: namespace?.toLowerCase(), type: type?.toLowerCase() }
   return { ...query, origin: origin?.toLowerCase(), ...provider }
 }
 
-/** Without what was not requested. */
-function queryOf({
+/** Omits the filters that are not set. */
+function toListingQuery({
   scope: _scope,
   published: _published,
   details: _details,

@@ -61,7 +61,7 @@ const importing = createRoute({
   responses: { 200: jsonResponse(ImportResult, 'The result for each item.'), default: failure },
 })
 
-/** What goes from one mirror to another: `/export`, `/import`. */
+/** Transfers between mirrors: `/export`, `/import`. */
 export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'>): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   routes.openapi(exporting, async (context) => {
@@ -74,7 +74,7 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
     const url = new URL(raw.url)
     if (selection.prefix.includes('@')) url.searchParams.set('prefix', redactPrefix(selection.prefix))
     context.var.change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
-    return new Response(ReadableStream.from(counted(prepared.archive(), context)) as BodyInit, {
+    return new Response(ReadableStream.from(countSentBytes(prepared.archive(), context)) as BodyInit, {
       headers: {
         'Content-Type': TAR,
         'Terramirror-Items': String(prepared.items),
@@ -113,27 +113,30 @@ function formatWarnings(warnings: readonly string[]): string {
   return text
 }
 
-/** A request's body as a stream. @throws MirrorError `REQUEST_INVALID` if the client leaves before its end */
+/** @throws MirrorError `REQUEST_INVALID` if the client disconnects before the end of the body */
 export async function* bodyOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
   try {
-    // A response may come before the end of the request: the connection must stay for it.
+    // Keep the connection open, because the response may be sent before the request ends.
     yield* incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>
   } catch (error) {
     throw requestInvalid(['body: the upload was interrupted'], error)
   }
 }
 
-/** Logs how much was sent, and why it ended early. Hono would write that past the log. */
-async function* counted(bytes: AsyncIterable<Uint8Array>, { env }: Context<AdminEnv>): AsyncGenerator<Uint8Array> {
+/** Records the bytes sent and any error for the request log. Hono would print the error outside the log. */
+async function* countSentBytes(
+  bytes: AsyncIterable<Uint8Array>,
+  { env }: Context<AdminEnv>,
+): AsyncGenerator<Uint8Array> {
   const exchange = exchangeOf(env.incoming)
   try {
-    for await (const piece of bytes) {
-      exchange.sentBytes += piece.length
-      yield piece
+    for await (const chunk of bytes) {
+      exchange.sentBytes += chunk.length
+      yield chunk
     }
   } catch (error) {
     exchange.error = error instanceof Error ? error : new Error(String(error))
-    // All that can still be said is that this is not all.
+    // Closing the connection is the only way left to signal that the response is incomplete.
     env.outgoing.destroy()
   }
 }

@@ -35,18 +35,18 @@ const unpublishing = createRoute({
 export function createUnpublishRoutes({ unpublish }: Pick<Operations, 'unpublish'>): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   routes.openapi(previewing, async (context) => {
-    return context.json(await unpublish.preview(itemOf(context.req.valid('query'))), 200)
+    return context.json(await unpublish.preview(parseItemVersion(context.req.valid('query'))), 200)
   })
   routes.openapi(unpublishing, async (context) => {
     const query = context.req.valid('query')
-    const [item, forget] = [itemOf(query), query.forget === 'true']
+    const [item, forget] = [parseItemVersion(query), query.forget === 'true']
     context.var.change.target = `${formatItemName(item)}${forget ? ' with forget' : ''}`
     return context.json(await unpublish.run(item, { forget }), 200)
   })
   return routes
 }
 
-function itemOf({ address, version }: { address: string; version: string }): ItemVersion {
+function parseItemVersion({ address, version }: { address: string; version: string }): ItemVersion {
   const item = parseFullAddress(address)
   return { ...item, version: assertItemVersion(item.kind, version) }
 }

@@ -9,7 +9,10 @@ import { invalidRequest, requestInvalid } from './request-problems.ts'
 
 const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
 
-/** Joins the query and the body of `POST /warm`, and decides whether it waits. @throws MirrorError `REQUEST_INVALID` */
+/**
+ * Merges the query and body of `POST /warm`, and decides whether to wait for the job.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
 export async function readWarmInput(http: HonoRequest): Promise<WarmRequest & { readonly wait: boolean }> {
   const values = Object.entries(http.queries()).map(([name, all]) => [name, all?.length === 1 ? all[0] : all])
   const { platform = [], client = [], pin, ...flags } = parse('query', WarmQuery, Object.fromEntries(values))
@@ -39,10 +42,10 @@ function parse<Schema extends z.ZodType>(part: 'query' | 'body', schema: Schema,
   throw invalidRequest(part, error.issues)
 }
 
-/** Any type other than JSON means a lock file, because curl calls every body a form unless it is told otherwise. */
+/** Any content type other than JSON means a lock file, because curl labels every body as a form by default. */
 async function readBody(http: HonoRequest): Promise<unknown> {
   const text = await http.text()
-  // A request can wait for hours, and its body no longer counts against the total by then.
+  // Release the body: a request can wait for hours, and no longer counts against the body budget by then.
   http.bodyCache = {}
   const type = http.header('content-type') ?? ''
   if (type === '' && text === '') return {}

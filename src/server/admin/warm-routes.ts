@@ -23,7 +23,7 @@ import { readWarmInput } from './warm-input.ts'
 /** A job can wait an hour for each rate limit. */
 const MAX_WAIT_MS = 12 * 3_600_000
 const MAX_FAILED_ITEMS = 500
-const NOTHING = 'nothing to warm: the request names no provider, module or program'
+const NOTHING_TO_WARM = 'nothing to warm: the request names no provider, module or program'
 
 const warm = createRoute({
   method: 'post',
@@ -50,7 +50,7 @@ const warm = createRoute({
 
 export type WarmRouteParts = Pick<Operations, 'jobs' | 'warm' | 'pins'> & {
   readonly audit: AuditLog
-  /** Where the routes are, for `Location`. */
+  /** The base path of the routes, for `Location`. */
   readonly base: string
   /** Fires when the mirror stops: requests stop waiting. */
   readonly stopping: AbortSignal
@@ -67,7 +67,7 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminEnv> {
     const named = describeWarm(request)
     change.isChange = !dryRun
     change.target = named ?? 'nothing'
-    if (named === undefined && (wait || pin !== undefined)) throw requestInvalid([NOTHING])
+    if (named === undefined && (wait || pin !== undefined)) throw requestInvalid([NOTHING_TO_WARM])
     if (dryRun) {
       const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
       const reason = wait ? findPlanFailure(plan, { strict }) : undefined
@@ -77,15 +77,17 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminEnv> {
     const job = await parts.warm.start(request)
     change.target += `: job ${job.id}`
     if (pin !== undefined) await auditPin(context, parts.audit, `${pin}: at the end of job ${job.id}`)
-    if (wait) context.set('finish', respondAtEnd.bind(undefined, context, parts, { id: job.id, pin, strict }))
-    const started = { ...job, ...(named === undefined && { warnings: [NOTHING] }) }
+    if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
+    const started = { ...job, ...(named === undefined && { warnings: [NOTHING_TO_WARM] }) }
     return context.json(started, 202, { Location: `${parts.base}/jobs/${job.id}` })
   })
   return routes
 }
 
-/** Sends nothing before the end of the job, because the status is its result. Many proxies mishandle interim responses. */
-async function respondAtEnd(
+/**
+ * Sends nothing until the job ends, because the status code is its result. Many proxies mishandle interim responses.
+ */
+async function respondWhenJobEnds(
   context: Context<AdminEnv>,
   { jobs, pins, base, stopping }: WarmRouteParts,
   { id, pin, strict }: { id: string; pin: string | undefined; strict: boolean | undefined },
@@ -121,10 +123,10 @@ function fail(context: Context<AdminEnv>, result: object, message: string): Resp
 }
 
 function warnIfEmpty(items: number): { warnings?: string[] } {
-  return items === 0 ? { warnings: [NOTHING] } : {}
+  return items === 0 ? { warnings: [NOTHING_TO_WARM] } : {}
 }
 
-/** A line of its own, so that a search for the action `pin` finds every change of a set. */
+/** Writes a separate line, so that a search for the action `pin` finds every change to a pin set. */
 function auditPin({ env: { incoming } }: Context<AdminEnv>, audit: AuditLog, target: string): Promise<void> {
   const { name: who, oidc } = operatorOf(incoming)
   const requestId = exchangeOf(incoming).id

@@ -14,8 +14,8 @@ import { hasPrefix } from './transfer/export-selection.ts'
 export type FoundPrefix = { readonly prefix: string } | { readonly problem: string; readonly isAmbiguous?: true }
 
 /**
- * Reads a prefix as the commands do. The host is optional if only one origin has such names, a version may follow `@`, and a
- * complete address means that item alone: `hashicorp/aws` is not `hashicorp/awscc`.
+ * Resolves a prefix as typed in a command. The host is optional if only one origin has matching names, and a version
+ * may follow `@`. A complete address matches only that item: `hashicorp/aws` does not match `hashicorp/awscc`.
  */
 export function findNamePrefix(text: string, names: readonly string[]): FoundPrefix {
   const candidates = isRepositoryName(text) ? expandRepository(text, names) : expandItem(text, names)
@@ -28,7 +28,7 @@ export function findNamePrefix(text: string, names: readonly string[]): FoundPre
   return { problem: `${quoted} is cached from ${others.length + 1} origins; name one: ${choices}`, isAmbiguous: true }
 }
 
-/** As `findNamePrefix`, but text with which a name begins is taken literally. */
+/** Like `resolveNamePrefix`, but uses the text as it is if any name starts with it. */
 export function findLiteralPrefix(text: string, names: readonly string[]): FoundPrefix {
   const isLiteral = text === '' || names.some((name) => hasPrefix(name, text))
   return isLiteral ? { prefix: text } : findNamePrefix(text, names)

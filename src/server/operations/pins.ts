@@ -20,8 +20,8 @@ import { isHere } from './jobs/job-items.ts'
 import type { JobContext } from './jobs/job-kind.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
-/** Requests get a turn after this many items. */
-const ITEMS_AT_ONCE = 5_000
+/** Yield to the event loop after this many items. */
+const ITEMS_PER_BATCH = 5_000
 /** How long a request waits for the inventory to load. After that, the counts can be too low. */
 const INVENTORY_MS = 30_000
 
@@ -40,7 +40,7 @@ export interface PinsParts {
   ) => Promise<readonly { readonly address: ProviderAddress; readonly version: Version }[]>
 }
 
-/** Lets operators list, create and delete sets of pins. */
+/** Lets operators list, create and delete pin sets. */
 export class Pins {
   readonly #parts: PinsParts
 
@@ -60,7 +60,7 @@ export class Pins {
     const rest = this.#parts.sets.list().filter(({ name }) => after === undefined || name > after)
     const some = rest.slice(0, limit)
     const last = some.at(-1)
-    const items = await this.#withStock(some)
+    const items = await this.#addCachedTotals(some)
     return rest.length > some.length && last !== undefined ? { items, next: last.name } : { items }
   }
 
@@ -69,7 +69,7 @@ export class Pins {
     await this.#parts.fleet?.catchUp()
     const set = this.#parts.sets.get(name)
     if (set === undefined) throw unknownSet(name)
-    return await this.#withStockOf(set)
+    return await this.#describeSet(set)
   }
 
   /**
@@ -126,7 +126,7 @@ export class Pins {
     })
   }
 
-  /** Keeps an export from passing off an outdated set as complete. False without such a set, or without a reason. */
+  /** Stops an export from treating an outdated set as complete. Returns false if there is no such set or no reason. */
   async #markIncomplete(name: string, incomplete: string | undefined): Promise<boolean> {
     await this.#parts.fleet?.catchUp()
     if (incomplete === undefined || this.#parts.sets.get(name) === undefined) return false
@@ -134,7 +134,10 @@ export class Pins {
     return true
   }
 
-  /** Changes the items of a set, which may be new, and keeps all else. @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*` */
+  /**
+   * Changes only the items of a set, and creates the set if needed.
+   * @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*`
+   */
   async edit(name: string, change: (items: readonly string[]) => string[]): Promise<void> {
     await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []) }))
   }
@@ -145,7 +148,7 @@ export class Pins {
   }
 
   async #change(name: string, change: PinChange): Promise<Fixed<PinSet>> {
-    return await this.#withStockOf(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
+    return await this.#describeSet(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
   }
 
   async #lockedItems(texts: readonly string[]): Promise<string[]> {
@@ -157,19 +160,19 @@ export class Pins {
     return items
   }
 
-  async #withStockOf(set: PinnedSet): Promise<Fixed<PinSet>> {
-    const [described] = await this.#withStock([set])
+  async #describeSet(set: PinnedSet): Promise<Fixed<PinSet>> {
+    const [described] = await this.#addCachedTotals([set])
     return described ?? { ...set, held: 0, bytes: 0 }
   }
 
-  async #withStock(sets: readonly PinnedSet[]): Promise<Fixed<PinSet>[]> {
+  async #addCachedTotals(sets: readonly PinnedSet[]): Promise<Fixed<PinSet>[]> {
     const counts = new Map(sets.map(({ name }) => [name, { held: 0, bytes: 0 }]))
-    let looked = 0
+    let scanned = 0
     const { inventory, repositories } = this.#parts
     await settledWithin(inventory.whenComplete(), INVENTORY_MS)
     const copies = (await repositories?.all())?.map(({ name, bytes }) => ({ name, size: bytes })) ?? []
     for (const { name, size } of [...inventory.all(), ...copies]) {
-      if (++looked % ITEMS_AT_ONCE === 0) await yieldToOthers()
+      if (++scanned % ITEMS_PER_BATCH === 0) await yieldToOthers()
       for (const set of this.#parts.sets.setsOf(name)) {
         const count = counts.get(set)
         if (count === undefined) continue

@@ -27,7 +27,7 @@ export interface PolicyReviewParts {
   readonly now: () => number
 }
 
-/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may query an origin. */
+/** Reports what policies hide, and why. Only `findHiddenReason` and `reviewPublished` may query an origin. */
 export class PolicyReview {
   readonly #parts: PolicyReviewParts
 
@@ -35,23 +35,31 @@ export class PolicyReview {
     this.#parts = parts
   }
 
-  /** Adds what the callers of a policy see to an explanation. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  /**
+   * Extends an explanation with what a policy's callers see.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
+   */
   async explain(explanation: Explanation, policy: string | undefined): Promise<Explanation> {
     const filter = this.#filterOf(policy)
     if (filter === undefined) return explanation
     const { address, version, summary, findings } = explanation
     const name = version === null ? address : `${address} ${version}`
-    const objections = await judge(filter, name)
-    const facts = objections.map((objection) => factOf(objection))
-    const hiding = objections.find(({ enforced }) => enforced)
+    const violations = await findViolations(filter, name)
+    const facts = violations.map((violation) => violationToFinding(violation))
+    const hiding = violations.find(({ enforced }) => enforced)
     if (hiding !== undefined) {
-      return { address, version, summary: `${name} ${verdictOf(hiding)}.`, findings: [...facts, ...findings] }
+      return {
+        address,
+        version,
+        summary: `${name} ${describeViolationEffect(hiding)}.`,
+        findings: [...facts, ...findings],
+      }
     }
     const callers = policy === undefined ? 'Callers without a named policy' : `Callers with the policy ${policy}`
     if (version === null && !isRepositoryName(address)) {
       const list = await this.#explainList(filter, address, callers)
-      const said = list.hidesAll ? `Every version of ${address} is hidden by a policy.` : summary
-      return { address, version, summary: said, findings: [...facts, ...list.facts, ...findings] }
+      const headline = list.hidesAll ? `Every version of ${address} is hidden by a policy.` : summary
+      return { address, version, summary: headline, findings: [...facts, ...list.facts, ...findings] }
     }
     facts.push({ about: 'policy', verdict: 'ok', text: `${callers} may see it.` })
     if (!isRepositoryName(address)) {
@@ -63,7 +71,7 @@ export class PolicyReview {
   }
 
   /**
-   * What a policy hides, or would hide, of all that any client requested in the last days. Sorted by name.
+   * Lists the items requested in the last `days` that a policy hides or would hide, sorted by name.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
   async listHidden(query: {
@@ -88,15 +96,15 @@ export class PolicyReview {
     }
     const items: HiddenItem[] = []
     for await (const [item, at] of withPauses([...requested].sort(([a], [b]) => (a < b ? -1 : 1)))) {
-      const objections = await judge(filter, item)
-      if (objections.length === 0) continue
+      const violations = await findViolations(filter, item)
+      if (violations.length === 0) continue
       if (items.length === limit) return { items, next: items.at(-1)?.item }
-      const enforced = objections.some((each) => each.enforced)
+      const enforced = violations.some((each) => each.enforced)
       items.push({
         item,
         lastRequestedAt: new Date(at).toISOString(),
         enforced,
-        reasons: objections.map(formatObjection),
+        reasons: violations.map(formatObjection),
       })
     }
     return { items }
@@ -110,40 +118,45 @@ export class PolicyReview {
     const filter = this.#filterOf(policy)
     if (filter === undefined) return false
     const key = policy === undefined ? 'policy' : `policies.${policy}`
-    const objections = await judge(filter, `${address} ${version}`)
-    if (objections.some((each) => each.policy === key && each.rule === 'minimumAge')) return true
+    const violations = await findViolations(filter, `${address} ${version}`)
+    if (violations.some((each) => each.policy === key && each.rule === 'minimumAge')) return true
     return (await filter.listUndated(parseFullAddress(address), [version])).length > 0
   }
 
-  /** Says why the global policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Returns why the global policy hides an item, or undefined if it does not.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
-    const [objection] = filter === undefined ? [] : await judge(filter, name, asksOrigin ? ownCall() : undefined)
-    return objection && `it ${verdictOf(objection)}`
+    const [violation] =
+      filter === undefined ? [] : await findViolations(filter, name, asksOrigin ? ownCall() : undefined)
+    return violation && `it ${describeViolationEffect(violation)}`
   }
 
   /**
-   * Warnings about the policies that hide a version that was just published. A named policy that leaves out the whole address
-   * usually belongs to another team, so it is mentioned only if all of them do. @throws MirrorError `STORAGE_FAILED`
+   * Returns warnings about policies that hide a newly published version. A named policy that excludes the whole address
+   * usually belongs to another team, so that is reported only if all named policies do.
+   * @throws MirrorError `STORAGE_FAILED`
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
     const call = ownCall()
     const views = [...this.#parts.views()]
-    const judged = await Promise.all(
+    const evaluated = await Promise.all(
       views.map(async ([policy, { filter }]) => {
-        const all = filter === undefined ? [] : await judge(filter, name, call)
+        const all = filter === undefined ? [] : await findViolations(filter, name, call)
         const own = policy === undefined ? all : all.filter((each) => each.policy === `policies.${policy}`)
         const isOutside = policy !== undefined && own.some(({ rule }) => rule === 'providers' || rule === 'modules')
         return { policy, own, isOutside }
       }),
     )
-    const named = judged.filter(({ policy }) => policy !== undefined)
-    const warnings = judged
+    const named = evaluated.filter(({ policy }) => policy !== undefined)
+    const warnings = evaluated
       .flatMap(({ own, isOutside }) => (isOutside ? [] : own))
-      .map((objection) => {
-        const remedy = `; to release it now, add "${name}": 0s to ${objection.policy}.minimumAgeFor`
-        return `${name} ${verdictOf(objection)}${objection.rule === 'minimumAge' ? remedy : ''}`
+      .map((violation) => {
+        const remedy = `; to release it now, add "${name}": 0s to ${violation.policy}.minimumAgeFor`
+        return `${name} ${describeViolationEffect(violation)}${violation.rule === 'minimumAge' ? remedy : ''}`
       })
     const isInNoPolicy = named.length > 0 && named.every(({ isOutside }) => isOutside)
     return isInNoPolicy ? [...warnings, `no named policy includes ${address}`] : warnings
@@ -155,15 +168,17 @@ export class PolicyReview {
     callers: string,
   ): Promise<{ hidesAll: boolean; facts: Fact[] }> {
     const item = parseFullAddress(address)
-    const judged = [...(await filter.judgeVersions(item, await this.#findVersions(item)))]
-    const visible = judged
-      .filter(([, objections]) => !objections.some(({ enforced }) => enforced))
+    const evaluated = [...(await filter.judgeVersions(item, await this.#findVersions(item)))]
+    const visible = evaluated
+      .filter(([, violations]) => !violations.some(({ enforced }) => enforced))
       .map(([version]) => version)
-    const all = judged.flatMap(([version, objections]) => objections.map((objection) => ({ version, objection })))
-    const hidden = [...Map.groupBy(all, ({ objection }) => formatObjection(objection)).values()].flatMap((alike) =>
-      alike.slice(0, 1).map(({ objection }) => factOf(objection, nameVersions(alike.map(({ version }) => version)))),
+    const all = evaluated.flatMap(([version, violations]) => violations.map((violation) => ({ version, violation })))
+    const hidden = [...Map.groupBy(all, ({ violation }) => formatObjection(violation)).values()].flatMap((group) =>
+      group
+        .slice(0, 1)
+        .map(({ violation }) => violationToFinding(violation, nameVersions(group.map(({ version }) => version)))),
     )
-    const hidesAll = judged.length > 0 && visible.length === 0
+    const hidesAll = evaluated.length > 0 && visible.length === 0
     const seen: Fact = hidesAll
       ? { about: 'policy', verdict: 'hidden', text: `${callers} see no version of it.` }
       : { about: 'policy', verdict: 'ok', text: `${callers} may see ${nameVersions(visible) || 'it'}.` }
@@ -194,16 +209,16 @@ export class PolicyReview {
   }
 }
 
-/** `name` is a full address, with or without a version. With `call`, the origin is queried for missing facts. */
-async function judge(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
+/** `name` is a full address, with or without a version. With `context`, the origin is queried for missing facts. */
+async function findViolations(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
   const [address = '', version] = name.split(' ')
   if (isRepositoryName(address)) return filter.judgeRepository(parseRepositoryName(address))
   const item = parseFullAddress(address)
   if (version !== undefined && call !== undefined)
     await filter.learn({ ...item, version: assertItemVersion(item.kind, version) }, call)
-  const judged =
+  const evaluated =
     version === undefined ? [] : (await filter.judgeVersions(item, [assertItemVersion(item.kind, version)])).values()
-  return [filter.judgeAddress(item), ...judged].flat()
+  return [filter.judgeAddress(item), ...evaluated].flat()
 }
 
 async function explainUndated(filter: PolicyFilter, item: ItemAddress, versions: readonly Version[]): Promise<Fact[]> {
@@ -213,12 +228,12 @@ async function explainUndated(filter: PolicyFilter, item: ItemAddress, versions:
   return [{ about: 'policy', verdict: 'ok', text }]
 }
 
-function verdictOf(objection: Objection): string {
-  return `${objection.enforced ? 'is' : 'would be'} hidden by ${formatObjection(objection)}`
+function describeViolationEffect(violation: Objection): string {
+  return `${violation.enforced ? 'is' : 'would be'} hidden by ${formatObjection(violation)}`
 }
 
-function factOf(objection: Objection, versions?: string): Fact {
-  const reason = `${formatObjection(objection)}${versions === undefined ? '' : ` (${versions})`}`
-  const text = objection.enforced ? reason : `It would be hidden by ${reason}`
-  return { about: 'policy', verdict: objection.enforced ? 'hidden' : 'ok', text: `${text}.` }
+function violationToFinding(violation: Objection, versions?: string): Fact {
+  const reason = `${formatObjection(violation)}${versions === undefined ? '' : ` (${versions})`}`
+  const text = violation.enforced ? reason : `It would be hidden by ${reason}`
+  return { about: 'policy', verdict: violation.enforced ? 'hidden' : 'ok', text: `${text}.` }
 }

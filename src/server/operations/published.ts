@@ -8,7 +8,7 @@ export interface PublishedItem {
   /** As in `item-name.ts`. */
   readonly name: string
   readonly kind: ItemKind
-  /** Of its files at the origin, in bytes. A module has another size once it is packed for clients. */
+  /** The size of its files at the origin, in bytes. A module's size changes when it is packed for clients. */
   readonly size: number
   /** Milliseconds since 1970. */
   readonly publishedAt: number
@@ -28,7 +28,9 @@ export type PublishedPage<Row> = ListPage<Row> &
 /** Never rejects. Without `isCurrent`, the result may be a few seconds old. */
 export type ListPublished = (options: { readonly waitMs: number; readonly isCurrent?: boolean }) => Promise<Published>
 
-/** The cached items and the published ones that are not among them, sorted by name. The catalog, listings and exports all use it. */
+/**
+ * Returns the cached items plus the uncached in-house items, sorted by name. Used by the catalog, listings and exports.
+ */
 export function withPublished<Cached extends { readonly name: string }>(
   cached: readonly Cached[],
   published: readonly PublishedItem[],
@@ -56,12 +58,12 @@ export function pageWithPublished<Row extends { readonly item: string }>(
   const shown = all.slice(0, limit)
   return {
     items: shown.flatMap((each) => ('row' in each ? [each.row] : [])),
-    uncached: shown.flatMap((each) => ('row' in each ? [] : rowOf(each, parts.pinsOf(each.name)))),
+    uncached: shown.flatMap((each) => ('row' in each ? [] : toUncachedRow(each, parts.pinsOf(each.name)))),
     next: all.length > limit ? shown.at(-1)?.name : page.next,
   }
 }
 
-function rowOf({ name: item, kind, size, publishedAt }: PublishedItem, pins: readonly string[]): UncachedItem {
+function toUncachedRow({ name: item, kind, size, publishedAt }: PublishedItem, pins: readonly string[]): UncachedItem {
   const [address = '', version = '', platform = ''] = item.split(' ')
   const [origin = '', namespace = '', name = '', targetSystem = ''] = address.split('/')
   return {

@@ -5,7 +5,7 @@ import type { Usage } from '../cache/inventory/usage.ts'
 import type { SpaceFigures } from '../cache/space/space.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
-/** How many of the most used items the statistics name. */
+/** How many of the most used items the statistics list. */
 export const TOP_ITEMS = 20
 
 /** The responses since the start. */

@@ -20,8 +20,8 @@ export interface StockParts {
 }
 
 /**
- * Everything that is cached, as lists with all details. The inventory decides which rows a page has, and only the records of
- * these rows are read. From page to page, no item that stays cached is missing or listed twice.
+ * Lists cached items with all details. The inventory selects a page's rows, and only their records are read. Paging
+ * never skips or repeats an item that stays cached.
  */
 export class Stock {
   readonly #parts: StockParts
@@ -31,8 +31,8 @@ export class Stock {
   }
 
   /**
-   * Items of one kind, sorted by name. Waits until the inventory is complete, which takes long only if its copy on disk was lost.
-   * @throws MirrorError `STORAGE_FAILED`; the reason of `signal`
+   * Lists items of one kind by name. Waits until the inventory is complete, which is slow only if its file was lost.
+   * @throws MirrorError `STORAGE_FAILED`, or the reason of `signal`
    */
   async list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<ListPage<Rows[K]>> {
     const { inventory, kinds } = this.#parts

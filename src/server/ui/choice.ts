@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { Markup } from './code-block.ts'
 
-/** A question with a few options. Parts of the page are shown for one option only. Works without JavaScript. */
+/** Radio buttons that select which parts of the page are shown. Works without JavaScript. */
 export interface Choice {
   /** Name of the radio buttons, and of the attribute `data-NAME` of the parts. */
   readonly name: string

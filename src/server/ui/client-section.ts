@@ -8,7 +8,7 @@ import {
 import { type Choice, choiceButtons } from './choice.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
-type Form = Pick<ClientConfigurationOptions, 'direct'> & {
+type Variant = Pick<ClientConfigurationOptions, 'direct'> & {
   readonly value: string
   readonly label: string
   readonly about: string
@@ -28,8 +28,8 @@ export const CLIENTS = (['terraform', 'tofu'] as const).map((value) => {
   return { value, label, file }
 })
 
-/** What may come through the mirror. */
-export const FORMS: readonly Form[] = [
+/** The variants of the network mirror configuration. */
+export const FORMS: readonly Variant[] = [
   {
     value: 'mirror',
     label: 'Network mirror',
@@ -45,13 +45,12 @@ export const FORMS: readonly Form[] = [
   },
 ]
 
-/** The choice of the client, and of what comes through the mirror. */
 export const CLIENT_CHOICE: Choice = { name: 'client', legend: 'Your client', options: CLIENTS }
 export const FORM_CHOICE: Choice = { name: 'form', legend: 'Setup', options: FORMS }
 
 const TOKEN_ADVICE = html`<p>Replace each <code>${TOKEN_PLACEHOLDER}</code> with your token, and make the file readable only by you.</p>`
 
-/** The network mirror configurations to copy, for every client and form. */
+/** The network mirror configurations to copy, for every client and variant. */
 export function clientSection(setup: ClientSetup, origins: readonly string[]): Markup {
   const blocks = CLIENTS.flatMap((client) =>
     FORMS.map(({ value, direct }) => {

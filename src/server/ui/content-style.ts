@@ -1,4 +1,4 @@
-/** What the catalog, the manual and the console add to `STYLE`. */
+/** The styles that the catalog, the manual and the console add to `BASE_CSS`. */
 export const CONTENT_STYLE = `
 /* States: a shape and a word, never a color alone */
 .ok, .warn, .bad, .off { font-weight: 600 }

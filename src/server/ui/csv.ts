@@ -1,6 +1,6 @@
 /**
- * A character that starts a formula, where a spreadsheet may start a cell. Besides the start of a field, that is after a
- * separator inside it: in locales that split at semicolons, Excel ignores our quotes.
+ * Matches a formula character wherever a spreadsheet may start a cell: at the start of a field, or after a separator
+ * inside it. In locales that split at semicolons, Excel ignores our quotes.
  */
 const FORMULA_START = /[=+\-@＝＋－＠](?<=(?:^|[,;])[\s"]*.)/g
 /** In those locales, the closing quote of such a field would open a cell that takes in the next line. */

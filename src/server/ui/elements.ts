@@ -3,7 +3,7 @@ import type { ErrorDocument } from '../http/responses/error-response.ts'
 import type { Markup } from './code-block.ts'
 import { formatSentence } from './format.ts'
 
-/** What can stand in a template. Strings are escaped; false and undefined are left out. */
+/** A value for an HTML template. Strings are escaped, and false and undefined are left out. */
 export type Content = Markup | string | false | undefined | readonly Content[]
 
 export interface Column<Row> {
@@ -61,7 +61,6 @@ export function forwardPager(url: URL, next: string | undefined): Content {
   return Boolean(first || next) && pager(url, first, { next })
 }
 
-/** Where the page of such a list continues. */
 export function positionIn({ searchParams }: URL): { after?: string } {
   const after = searchParams.get('cursor')
   return after ? { after } : {}
@@ -88,7 +87,7 @@ export function withQuery({ searchParams }: URL, changes: Readonly<Record<string
   return `?${new URLSearchParams(all.filter(([, value]) => value !== ''))}`
 }
 
-/** A name with places for line breaks after its slashes. */
+/** Allows a line break after each slash. */
 export function breakable(name: string): Markup {
   return html`${name.split(/(?<=\/)/).map((part, index) => html`${index > 0 && html`<wbr>`}${part}`)}`
 }

@@ -93,7 +93,7 @@ function headOf(path: string): string {
   return `M${first.join(' ')}L${tip.join(' ')}L${second.join(' ')}`
 }
 
-/** The sign at the place where bytes are verified. */
+/** The badge that marks where files are verified. */
 function check(x: number, y: number, width: number): Markup {
   const [first, second] = TEXT.mirror.check
   return html`<g class="check"><rect x="${x}" y="${y - 18}" width="${width}" height="56" rx="8"/>

@@ -7,10 +7,10 @@ export interface AccessRules {
   /** The named policies, each without the rules of the global one. */
   readonly named: ReadonlyMap<string, Policy>
   /** Undefined if anyone can use the mirror. */
-  readonly auth: ShownAuth | undefined
+  readonly auth: RedactedAuth | undefined
 }
 
-interface ShownAuth {
+interface RedactedAuth {
   /** The policy of clients without credentials. Undefined if they are denied. */
   readonly anonymous: string | undefined
   readonly tokens: readonly {

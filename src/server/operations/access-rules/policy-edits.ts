@@ -20,13 +20,13 @@ export interface PolicyEdit {
   readonly replaces: boolean
 }
 
-/** What an operator can write into the configuration about one version. */
+/** The configuration edits that would ban one version, or release it early. */
 export interface PolicyEdits {
   /** `inexpressible`: no constraint can name the version, because it has more than three numbers. */
   readonly ban: (PolicyEdit & { readonly hidesPreReleases: boolean }) | 'exists' | 'inexpressible'
   /** False if the global policy only reports what it would hide. */
   readonly isBanEnforced: boolean
-  /** One for each policy whose minimum age may hold the version back. */
+  /** One edit for each policy whose minimum age may delay the version. */
   readonly releases: readonly PolicyEdit[]
 }
 
@@ -37,15 +37,16 @@ export interface PolicyEditParts {
 }
 
 /**
- * The edits that ban a version or release it early. An item of one public registry is meant at both.
- * Undefined if its origin is not served. @throws MirrorError `STORAGE_FAILED`
+ * Proposes edits that ban a version or release it early. For an item of a public registry, the edits cover both public
+ * registries. Returns undefined if the origin is not served.
+ * @throws MirrorError `STORAGE_FAILED`
  */
 export async function proposeEdits(
   address: string,
   version: Version,
   { rules: { global, named }, review, isServed }: PolicyEditParts,
 ): Promise<PolicyEdits | undefined> {
-  const keys = keysOf(address, isServed)
+  const keys = getPolicyKeys(address, isServed)
   if (keys === undefined) return undefined
   const releases: PolicyEdit[] = []
   for (const [name, policy] of [[undefined, global] as const, ...named]) {
@@ -56,14 +57,23 @@ export async function proposeEdits(
       path,
       existing: path.length - (policy.minimumAgeFor.length === 0 ? 1 : 0),
       entries: keys.release.map((key) => `"${key} ${version}": 0s`),
-      replaces: policy.minimumAgeFor.some((rule) => rule.version === version && keys.release.includes(keyOf(rule))),
+      replaces: policy.minimumAgeFor.some(
+        (rule) => rule.version === version && keys.release.includes(getRuleKey(rule)),
+      ),
     })
   }
-  return { ban: ban({ address, version, key: keys.ban }, global), isBanEnforced: global?.enforce ?? true, releases }
+  return {
+    ban: proposeBan({ address, version, key: keys.ban }, global),
+    isBanEnforced: global?.enforce ?? true,
+    releases,
+  }
 }
 
-/** The keys of a release name their hosts, because `*` would exempt private registries too. */
-function keysOf(address: string, isServed: (host: string) => boolean): { ban: string; release: string[] } | undefined {
+/** The keys for an early release name their hosts, because `*` would exempt private registries too. */
+function getPolicyKeys(
+  address: string,
+  isServed: (host: string) => boolean,
+): { ban: string; release: string[] } | undefined {
   const program = findProgram(address)?.name
   if (program !== undefined) return { ban: program, release: [program] }
   const [origin = ''] = address.split('/')
@@ -74,13 +84,13 @@ function keysOf(address: string, isServed: (host: string) => boolean): { ban: st
     : { ban: keyAt(origin), release: [keyAt(origin)] }
 }
 
-function ban(
+function proposeBan(
   { address, version, key }: { address: string; version: Version; key: string },
   policy: Policy | undefined,
 ): PolicyEdits['ban'] {
   if (parseVersion(version) === undefined) return 'inexpressible'
   const rules = policy?.versions ?? []
-  const earlier = rules.filter((rule) => keyOf(rule) === key).map(({ constraint }) => constraint)
+  const earlier = rules.filter((rule) => getRuleKey(rule) === key).map(({ constraint }) => constraint)
   if (earlier.some((constraint) => !satisfies(version, constraint))) return 'exists'
   return {
     path: ['policy', 'versions'],
@@ -91,6 +101,6 @@ function ban(
   }
 }
 
-function keyOf({ pattern }: { pattern: string }): string {
+function getRuleKey({ pattern }: { pattern: string }): string {
   return findProgram(pattern)?.name ?? pattern
 }

@@ -5,7 +5,7 @@ import { ActivityLog } from './activity-log.ts'
 import { type ActivityRecord, fromStored, StoredActivity, withoutCallers } from './activity-record.ts'
 
 const JOURNAL = 'activity'
-/** The journal is rewritten as one line when it has this many lines, or when that many entries were appended. */
+/** The journal is compacted to one line after `MAX_LINES` lines or `MAX_APPENDED` appended entries. */
 const MAX_LINES = 5_000
 const MAX_APPENDED = 20_000
 
@@ -33,7 +33,7 @@ export class ActivityJournal implements ActivityStore {
   async add(batch: ActivityRecord): Promise<void> {
     const all = (await this.#load()).add(batch)
     this.#lines += 1
-    this.#appended += sizeOf(batch)
+    this.#appended += countEntries(batch)
     try {
       await using journal = await this.#parts.state.journal(JOURNAL)
       if (!this.#hasFailed && this.#lines < MAX_LINES && this.#appended < MAX_APPENDED)
@@ -63,11 +63,11 @@ export class ActivityJournal implements ActivityStore {
       if (record === undefined) damaged += 1
       else all.add(recordsCallers ? record : withoutCallers(record))
       this.#lines += 1
-      this.#appended += record === undefined ? 0 : sizeOf(record)
+      this.#appended += record === undefined ? 0 : countEntries(record)
     }
     if (damaged > 0) {
       log.warn({ lines: damaged }, 'skipped damaged lines in the history')
-      // Anything may have been in them.
+      // The damaged lines may have contained any fetch.
       if (recordsCallers) all.add({ coverage: { versionsDroppedUntil: now(), callersDroppedUntil: now() } })
     }
     if (!recordsCallers || damaged > 0) this.#lines = MAX_LINES
@@ -76,6 +76,6 @@ export class ActivityJournal implements ActivityStore {
   }
 }
 
-function sizeOf({ fetches, lists, rejections }: ActivityRecord): number {
+function countEntries({ fetches, lists, rejections }: ActivityRecord): number {
   return fetches.length + lists.length + rejections.length
 }

@@ -6,17 +6,17 @@ const MAX_REJECTIONS = 500
 const MAX_LISTS = 2_000
 const MAX_EARLIER_IDS = 2_000
 const MAX_IDS_PER_REJECTION = 200
-/** Version lists and request IDs count toward this limit, because a fleet's replicas rewrite the whole log every minute. */
+/** Version lists and request IDs also count toward this, because replicas rewrite the whole log every minute. */
 const MAX_FETCHES = 10_000
-/** So many request IDs take the space of a fetch. */
+/** This many request IDs count as one fetch. */
 const IDS_PER_FETCH = 4
-/** A tenth is dropped at once, so that a full log is seldom sorted. */
-const KEPT_PART = 0.9
-/** So many entries of a caller are worth as much as the latest of another. */
-const SHARE = 10
+/** A tenth is dropped at a time, so that a full log is rarely sorted. */
+const KEPT_FRACTION = 0.9
+/** How many entries each caller gets per round when entries are ranked. */
+const ENTRIES_PER_ROUND = 10
 const WEEK_MS = 7 * 24 * HOUR_MS
 
-/** Recent traffic, rejections, fetches and version lists. Logs can be added up in any order. */
+/** Recent traffic, rejections, fetches and version list requests. Logs can be merged in any order. */
 export class ActivityLog {
   readonly #hours = new Map<number, Hour>()
   readonly #rejections = new Map<string, Rejection>()
@@ -39,9 +39,9 @@ export class ActivityLog {
     for (const each of rejections) this.#addRejection(each)
     for (const each of fetches) merge(this.#fetches, keyOf(each), each)
     for (const each of lists) merge(this.#lists, keyOf(each), each)
-    if (coverage !== undefined) this.#cover(coverage)
+    if (coverage !== undefined) this.#mergeCoverage(coverage)
     trim(this.#hours, MAX_HOURS, (all) => all.sort((a, b) => b.at - a.at))
-    trim(this.#lists, MAX_LISTS, byCaller)
+    trim(this.#lists, MAX_LISTS, rankFairlyByCaller)
     if (rejections.length > 0) this.#trimRejections()
     this.#trimFetches()
     return this
@@ -68,13 +68,13 @@ export class ActivityLog {
   }
 
   #trimRejections(): void {
-    trim(this.#rejections, MAX_REJECTIONS, byCaller)
+    trim(this.#rejections, MAX_REJECTIONS, rankFairlyByCaller)
     const countIds = (limit: number): number =>
       [...this.#rejections.values()].reduce((sum, { earlierIds }) => sum + Math.min(limit, earlierIds?.length ?? 0), 0)
     let limit = MAX_IDS_PER_REJECTION
     this.#idCount = countIds(limit)
     if (this.#idCount <= MAX_EARLIER_IDS) return
-    while (countIds(limit) > MAX_EARLIER_IDS * KEPT_PART) limit = Math.floor(limit * KEPT_PART)
+    while (countIds(limit) > MAX_EARLIER_IDS * KEPT_FRACTION) limit = Math.floor(limit * KEPT_FRACTION)
     this.#idCount = countIds(limit)
     for (const each of this.#rejections.values())
       if (each.earlierIds && each.earlierIds.length > limit) each.earlierIds = each.earlierIds.slice(-limit)
@@ -84,15 +84,15 @@ export class ActivityLog {
   #trimFetches(): void {
     const room = MAX_FETCHES - this.#lists.size - Math.ceil(this.#idCount / IDS_PER_FETCH)
     const dropped = trim(this.#fetches, room, (all) =>
-      takeTurns(newestFirst(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
+      interleaveGroups(newestFirst(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
     )
     if (dropped.length === 0) return
     const kept = new Set(Array.from(this.#fetches.values(), ({ item }) => item))
     for (const { item, lastAt } of dropped)
-      this.#cover({ callersDroppedUntil: lastAt, ...(!kept.has(item) && { versionsDroppedUntil: lastAt }) })
+      this.#mergeCoverage({ callersDroppedUntil: lastAt, ...(!kept.has(item) && { versionsDroppedUntil: lastAt }) })
   }
 
-  #cover(coverage: Coverage): void {
+  #mergeCoverage(coverage: Coverage): void {
     for (const key of ['startedAt', 'versionsDroppedUntil', 'callersDroppedUntil'] as const) {
       const time = coverage[key]
       if (time !== undefined)
@@ -116,7 +116,7 @@ function merge<Entry extends Requests>(entries: Map<string, Entry>, key: string,
 /** Beyond `max`, drops the entries that `rank` puts last, and returns them. */
 function trim<Key, Entry>(entries: Map<Key, Entry>, max: number, rank: (all: Entry[]) => Entry[]): Entry[] {
   if (entries.size <= max) return []
-  const dropped = new Set(rank([...entries.values()]).slice(Math.ceil(max * KEPT_PART)))
+  const dropped = new Set(rank([...entries.values()]).slice(Math.ceil(max * KEPT_FRACTION)))
   for (const [key, entry] of entries) if (dropped.has(entry)) entries.delete(key)
   return [...dropped]
 }
@@ -125,31 +125,35 @@ export function newestFirst<Entry extends Requests>(entries: readonly Entry[]): 
   return entries.toSorted((a, b) => b.lastAt - a.lastAt)
 }
 
-/** Reorders entries so that each group gets `share` places before any group gets more. Otherwise the order stays. */
-function takeTurns<Entry>(entries: readonly Entry[], share: number, groupOf: (entry: Entry) => string): Entry[] {
+/** Reorders entries round-robin, with `share` entries per group in each round. Otherwise keeps the order. */
+function interleaveGroups<Entry>(entries: readonly Entry[], share: number, groupOf: (entry: Entry) => string): Entry[] {
   const counts = new Map<string, number>()
-  const turns: Entry[][] = []
+  const rounds: Entry[][] = []
   for (const entry of entries) {
     const group = groupOf(entry)
     const count = counts.get(group) ?? 0
     counts.set(group, count + 1)
-    const turn = turns[Math.floor(count / share)]
-    if (turn === undefined) turns.push([entry])
-    else turn.push(entry)
+    const round = rounds[Math.floor(count / share)]
+    if (round === undefined) rounds.push([entry])
+    else round.push(entry)
   }
-  return turns.flat()
+  return rounds.flat()
 }
 
 /**
- * Ranks the entries of the last week first, and among them lets callers take turns, so that a noisy one pushes out only its
- * own. Anyone can have many addresses or projects, so accounts take turns too, and all strangers count as one.
+ * Ranks the last week's entries first, round-robin by caller, so that a noisy caller evicts only its own entries.
+ * Anyone can have many addresses or projects, so accounts are interleaved too, and all anonymous callers count as one.
  */
-function byCaller<Entry extends Requests & { code?: string }>(entries: readonly Entry[]): Entry[] {
+function rankFairlyByCaller<Entry extends Requests & { code?: string }>(entries: readonly Entry[]): Entry[] {
   const accountOf = ({ caller, project }: Requests) =>
     isIP(caller) === 0 ? caller : project === '' ? '(anonymous)' : '(rejected token)'
   const all = newestFirst(entries)
   const recent = all.filter(({ lastAt }) => (all[0]?.lastAt ?? 0) - lastAt < WEEK_MS)
-  // Where callers are not recorded, error codes take turns instead.
-  const fair = takeTurns(recent, SHARE, ({ caller, project, code = '' }) => project || caller || code)
-  return [...takeTurns(fair, SHARE, accountOf), ...all.slice(recent.length)]
+  // If callers are not recorded, interleave by error code instead.
+  const fair = interleaveGroups(
+    recent,
+    ENTRIES_PER_ROUND,
+    ({ caller, project, code = '' }) => project || caller || code,
+  )
+  return [...interleaveGroups(fair, ENTRIES_PER_ROUND, accountOf), ...all.slice(recent.length)]
 }

@@ -34,7 +34,7 @@ const Requests = z.object({
 })
 export type Requests = z.infer<typeof Requests>
 
-/** Requests that failed with the same code. The texts are those of the latest. */
+/** Requests that failed with the same code. The message fields come from the latest request. */
 const Rejection = Requests.extend({
   code: z.string(),
   message: z.string(),
@@ -48,7 +48,7 @@ const Rejection = Requests.extend({
 })
 export type Rejection = z.infer<typeof Rejection>
 
-/** What the absence of a fetch proves. */
+/** How complete the history is, and therefore what a missing fetch proves. */
 const Coverage = z.object({
   /** When the recording began. */
   startedAt: Time.optional(),
@@ -68,7 +68,7 @@ export interface ActivityRecord {
   readonly coverage: Coverage
 }
 
-/** An `ActivityRecord` as it is stored. Older releases can read it, but drop the optional fields when they rewrite it. */
+/** The stored form of an `ActivityRecord`. Older releases can read it, but drop the optional fields on rewrite. */
 export const StoredActivity = z.object({
   hours: z.array(Hour.partial({ hitBytes: true })),
   rejections: z.array(Rejection),
@@ -77,7 +77,7 @@ export const StoredActivity = z.object({
   coverage: Coverage.optional(),
 })
 
-/** Estimates what an older release did not store. The coverage errs toward less. */
+/** Estimates the fields that an older release did not store. The coverage estimate is conservative. */
 export function fromStored(stored: z.infer<typeof StoredActivity>): ActivityRecord {
   const { hours, rejections, fetches, lists = [], coverage = inferCoverage(fetches) } = stored
   const complete = hours.map(({ hitBytes, ...hour }) => ({
@@ -87,7 +87,7 @@ export function fromStored(stored: z.infer<typeof StoredActivity>): ActivityReco
   return { hours: complete, rejections, fetches, lists, coverage }
 }
 
-/** A record that no longer says who requested anything. */
+/** Removes everything that identifies a caller. */
 export function withoutCallers({ hours, rejections }: ActivityRecord): ActivityRecord {
   const anonymous = rejections.map(({ token: _, ...each }) => ({ ...each, caller: '', project: '' }))
   return { hours, rejections: anonymous, fetches: [], lists: [], coverage: {} }

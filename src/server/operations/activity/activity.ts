@@ -13,7 +13,10 @@ import {
 import { type FetchPage, type FetchQuery, selectFetches } from './fetch-query.ts'
 
 const SAVE_EVERY_MS = 60_000
-/** After a fetch, where saving is cheap. People delete what seems unused, so a crash should not lose a fetch. */
+/**
+ * The save delay after a fetch, if the store can append. People delete what looks unused, so a crash should not lose a
+ * fetch.
+ */
 const SAVE_FETCH_MS = 1_000
 const MAX_MESSAGE_LENGTH = 600
 
@@ -52,7 +55,7 @@ export class Activity {
   #pending = new ActivityLog()
   /** When the last batch was taken from `#pending`. */
   #pendingSince: number
-  #soon: NodeJS.Timeout | undefined
+  #earlySaveTimer: NodeJS.Timeout | undefined
   #isClosed = false
   #unsaved: ActivityRecord | undefined
   #counted: Omit<Hour, 'at'> = {
@@ -75,17 +78,17 @@ export class Activity {
   /** A caller got a version or a repository. */
   fetched(request: Request): void {
     if (!this.recordsCallers) return
-    this.#pending.add({ fetches: [{ ...request, ...this.#once() }] })
+    this.#pending.add({ fetches: [{ ...request, ...this.#singleRequestNow() }] })
     if (!this.#parts.store.appends || this.#isClosed) return
-    this.#soon ??= setTimeout(() => {
-      this.#soon = undefined
+    this.#earlySaveTimer ??= setTimeout(() => {
+      this.#earlySaveTimer = undefined
       void this.#saveOrWarn()
     }, SAVE_FETCH_MS).unref()
   }
 
   /** A caller got the version list of a provider, module or program, or the refs of a repository. */
   listed(request: Request): void {
-    if (this.recordsCallers) this.#pending.add({ lists: [{ ...request, ...this.#once() }] })
+    if (this.recordsCallers) this.#pending.add({ lists: [{ ...request, ...this.#singleRequestNow() }] })
   }
 
   /** A request failed, or an origin offered something that was rejected. */
@@ -98,11 +101,14 @@ export class Activity {
       ? token && { token: token.slice(0, MAX_MESSAGE_LENGTH) }
       : { caller: '', project: '' }
     this.#pending.add({
-      rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#once() }],
+      rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#singleRequestNow() }],
     })
   }
 
-  /** Everything until now; in a fleet, up to the last save of the other replicas. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*` */
+  /**
+   * Returns the whole history. In a fleet, other replicas count up to their last save.
+   * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
+   */
   read(): Promise<ActivityRecord> {
     return this.#serial.run('', async () => {
       await this.#save()
@@ -112,7 +118,10 @@ export class Activity {
     })
   }
 
-  /** Who fetched what. @throws MirrorError `CONSTRAINT_INVALID`; as `read` */
+  /**
+   * Lists who fetched what.
+   * @throws MirrorError `CONSTRAINT_INVALID`, `STORAGE_FAILED`, `BUCKET_*`
+   */
   async listFetches(query: FetchQuery): Promise<FetchPage> {
     return selectFetches(await this.read(), query)
   }
@@ -121,11 +130,11 @@ export class Activity {
   close(): Promise<void> {
     this.#isClosed = true
     clearInterval(this.#timer)
-    clearTimeout(this.#soon)
+    clearTimeout(this.#earlySaveTimer)
     return this.#saveOrWarn()
   }
 
-  #once(): Pick<Requests, 'firstAt' | 'lastAt' | 'count'> {
+  #singleRequestNow(): Pick<Requests, 'firstAt' | 'lastAt' | 'count'> {
     const now = this.#parts.now()
     return { firstAt: now, lastAt: now, count: 1 }
   }

@@ -23,11 +23,14 @@ export interface FetchQuery {
 
 export type FetchPage = ListPage<Fetch> & { readonly coverage: UsageCoverage }
 
-/** One page of fetches, the most recent first, and what the list may lack. @throws MirrorError `CONSTRAINT_INVALID` */
+/**
+ * Returns one page of fetches, most recent first, with the history's coverage.
+ * @throws MirrorError `CONSTRAINT_INVALID`
+ */
 export function selectFetches({ fetches, lists, coverage }: ActivityRecord, query: FetchQuery): FetchPage {
   const { after, limit } = query
   const { name, path, version: attached } = parseNameQuery(query.address ?? '')
-  const matchesVersion = versionTest(query.version?.trim() || attached || '')
+  const matchesVersion = createVersionMatcher(query.version?.trim() || attached || '')
   const who = query.caller?.trim().toLowerCase() ?? ''
   const isByCaller = ({ caller, project }: Requests) => `${caller} ${project}`.toLowerCase().includes(who)
   const addresses = [...new Set([...fetches, ...lists].map(({ item }) => addressOf(item)))]
@@ -67,12 +70,12 @@ function toFetch({ item, caller, project, firstAt, lastAt }: Requests): Fetch {
   return { item, caller, project: project || null, firstFetchedAt, lastFetchedAt }
 }
 
-/** Equal for a caller's requests for the version list and for the versions of one address. */
+/** A caller's requests for the version list and for the versions of one address all have the same key. */
 export function callerAndAddress({ item, caller, project }: Requests): string {
   return `${addressOf(item)}\n${caller}\n${project}`
 }
 
-function versionTest(written: string): (version: string) => boolean {
+function createVersionMatcher(written: string): (version: string) => boolean {
   const text = written.replace(/^v(?=\d)/, '')
   if (text === '') return () => true
   const [, series] = /^(\d+(?:\.\d+)?)(?:\.[xX*]){0,2}$/.exec(text) ?? []

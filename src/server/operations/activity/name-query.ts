@@ -2,7 +2,7 @@ import { decodePercent } from '../../../base/net/basic-login.ts'
 
 /** What someone typed to name an item. */
 export interface NameQuery {
-  /** Comparable with `comparableName`. */
+  /** Normalized with `normalizeAddressForSearch`. */
   readonly name: string
   /** `name` without its host, if it has one. */
   readonly path: string
@@ -27,7 +27,7 @@ export function comparableName(address: string): string {
     .replace(/(?:\.git)?(?:\/\/.*|\/)?$/s, '')
 }
 
-/** A comparable name without its host. */
+/** Takes a result of `normalizeAddressForSearch`. */
 export function pathOf(name: string): string {
   return name.replace(/^[^/]*[.:][^/]*\//, '')
 }

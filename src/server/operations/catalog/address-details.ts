@@ -16,11 +16,11 @@ import type { ModuleDocs } from './module-docs.ts'
 
 const WAIT_MS = 10_000
 
-/** A version that is cached or in-house, or that the origin listed last. */
+/** A version that is cached, in-house, or in the origin's latest version list. */
 export interface CatalogVersion {
   readonly version: Version
   readonly items: readonly CatalogItem[]
-  /** What the origin's list names. Empty if that is unknown. */
+  /** The platforms in the origin's version list. Empty if unknown. */
   readonly platforms: readonly string[]
   readonly publishedAt: number | undefined
   /** Set while the version is hidden only by its age. */
@@ -35,7 +35,7 @@ export interface AddressDetailsParts {
   readonly sources: Sources
 }
 
-/** What the page of one address in the catalog shows. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`. */
+/** Reads the data for the catalog page of one address. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`. */
 export class AddressDetails {
   readonly #parts: AddressDetailsParts
 
@@ -52,9 +52,11 @@ export class AddressDetails {
     const listed = new Map((found && 'list' in found ? found.list.versions : []).map((each) => [each.version, each]))
     const cached = Map.groupBy(items, versionOf)
     const versions = sortVersions(new Set([...cached.keys(), ...listed.keys()])).reverse()
-    const judged = await filter?.judgeVersions(item, versions)
+    const violations = await filter?.judgeVersions(item, versions)
     return versions.flatMap((version) => {
-      const ends = (judged?.get(version) ?? []).filter(isEnforced).map(({ until }) => until ?? Number.POSITIVE_INFINITY)
+      const ends = (violations?.get(version) ?? [])
+        .filter(isEnforced)
+        .map(({ until }) => until ?? Number.POSITIVE_INFINITY)
       if (ends.includes(Number.POSITIVE_INFINITY)) return []
       const { platforms = [], publishedAt } = listed.get(version) ?? {}
       const availableAt = ends.length === 0 ? undefined : Math.max(...ends)

@@ -6,16 +6,16 @@ import type { PublishedItem } from '../published.ts'
 export type CatalogKind = ItemKind | 'repository' | 'program'
 
 /** A cached package, module version or repository. Times here are in milliseconds since 1970. */
-interface CachedEntry {
+interface CachedCatalogItem {
   readonly name: string
   readonly size: number
   readonly cachedAt: number
 }
 
-export type CatalogItem = CachedEntry | PublishedItem
+export type CatalogItem = CachedCatalogItem | PublishedItem
 
 /** False for an item that only an in-house origin has. */
-export function isCached(item: CatalogItem): item is CachedEntry {
+export function isCached(item: CatalogItem): item is CachedCatalogItem {
   return 'cachedAt' in item
 }
 

@@ -76,7 +76,7 @@ export interface CatalogPage {
 }
 
 export interface CatalogParts extends AddressDetailsParts {
-  /** Of the data directory, or in a fleet of the bucket. */
+  /** The contents of the data directory or, in a fleet, of the bucket. */
   readonly contents: (signal: AbortSignal) => Promise<FleetContents>
   readonly useOf: (name: string) => Use
   readonly isPinned: (name: string) => boolean
@@ -87,22 +87,25 @@ export interface CatalogParts extends AddressDetailsParts {
 type Groups = Readonly<Record<CatalogKind, readonly CachedAddress[]>> & { readonly isIncomplete: boolean }
 
 /**
- * What is cached or published in-house, by address, for people. It contacts no other origin, and caches no archive of an
- * in-house origin. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`.
+ * The browsable list of cached and in-house items, by address. It contacts only in-house origins, and caches none of
+ * their archives. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`.
  */
 export class Catalog {
   readonly details: AddressDetails
   readonly #parts: CatalogParts
-  readonly #verdicts: Verdicts
+  readonly #hiddenVersions: Verdicts
   #recent: Groups | undefined
 
   constructor(parts: CatalogParts) {
     this.details = new AddressDetails(parts)
     this.#parts = parts
-    this.#verdicts = new Verdicts(parts.now)
+    this.#hiddenVersions = new Verdicts(parts.now)
   }
 
-  /** One page of addresses, or `counting` shortly after a start, and while a policy is applied to a large cache for the first time. */
+  /**
+   * Returns one page of addresses. Returns `counting` shortly after startup, and while a policy is first applied to a
+   * large cache.
+   */
   async list(viewer: Viewer, query: CatalogQuery): Promise<CatalogPage | 'counting'> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
@@ -121,7 +124,7 @@ export class Catalog {
     const deadline = createDeadline(COUNT_WAIT_MS)
     for (const group of isBack ? candidates.toReversed() : candidates) {
       if (deadline.remainingMs() === 0) return 'counting'
-      const row = await this.#narrow(viewer, group)
+      const row = await this.#filterVisible(viewer, group)
       if (row === undefined || !matchesWords(row, words)) continue
       if (found.push({ row, position: `${keyOf(group)} ${group.address}` }) > PAGE_SIZE) break
     }
@@ -140,7 +143,7 @@ export class Catalog {
     }
   }
 
-  /** What a viewer may see of a full address. Undefined if that is nothing. */
+  /** Returns the items of a full address that the viewer may see, or undefined if there are none. */
   async find(viewer: Viewer, kind: CatalogKind, address: string): Promise<CachedAddress | 'counting' | undefined> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
@@ -148,7 +151,7 @@ export class Catalog {
     const group =
       groups[kind].find((each) => each.address === address) ??
       groups[kind].find((each) => each.address === address.toLowerCase() && !each.items.every(isCached))
-    return group && isServed(viewer, group) ? await this.#narrow(viewer, group, { isCurrent: true }) : undefined
+    return group && isServed(viewer, group) ? await this.#filterVisible(viewer, group, { isCurrent: true }) : undefined
   }
 
   /** Every address, for operators. Undefined shortly after a start. */
@@ -206,8 +209,8 @@ export class Catalog {
     return groups
   }
 
-  /** Leaves out the versions that policies hide. Without `isCurrent`, an earlier verdict may be used. */
-  async #narrow(
+  /** Leaves out the versions that policies hide. Without `isCurrent`, a cached result may be used. */
+  async #filterVisible(
     { filter }: Viewer,
     group: CachedAddress,
     { isCurrent = false } = {},
@@ -217,8 +220,8 @@ export class Catalog {
       return filter.judgeRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
     const item = parseFullAddress(group.address)
     if (!filter.allowsAddress(item)) return undefined
-    const known = isCurrent ? undefined : this.#verdicts.find(filter, group)
-    const hidden = known ?? (await this.#verdicts.judge(filter, group))
+    const known = isCurrent ? undefined : this.#hiddenVersions.find(filter, group)
+    const hidden = known ?? (await this.#hiddenVersions.judge(filter, group))
     if (hidden.size === 0) return group
     const items = group.items.filter((each) => !hidden.has(versionOf(each)))
     return items.length === 0 ? undefined : this.sumUp(group.address, items)
@@ -228,7 +231,7 @@ export class Catalog {
     if (text.length <= 2 * MAX_TYPOS) return undefined
     for (const group of groups) {
       const isNear = [group.path, ...group.path.split('/')].some((name) => distance(name, text) <= MAX_TYPOS)
-      const visible = isNear ? await this.#narrow(viewer, group) : undefined
+      const visible = isNear ? await this.#filterVisible(viewer, group) : undefined
       if (visible !== undefined) return visible
     }
     return undefined

@@ -47,18 +47,18 @@ export interface ModuleDocsParts {
 type Texts = Map<string, string | undefined>
 
 /**
- * Creates the reader of module documentation. It unpacks one archive at a time, and remembers the results. With `publishedAt`,
- * it reads an in-house version without caching it, because a visitor must not freeze files that someone is still editing.
+ * The reader unpacks one archive at a time, and caches the results. With `publishedAt`, it reads an in-house version
+ * without caching its archive, because a visitor must not freeze files that someone is still editing.
  */
 export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
-  const known = new LRUCache<string, ModuleDocs>({
+  const docsCache = new LRUCache<string, ModuleDocs>({
     maxSize: 8_000_000,
     sizeCalculation: (docs) => JSON.stringify(docs).length,
     ttl: KEEP_DOCS_MS,
     ttlAutopurge: true,
   })
   const limit = new ConcurrencyLimit(1)
-  const once = async (key: string, read: () => Promise<ModuleDocs>): Promise<ModuleDocs> => {
+  const getOrLoad = async (key: string, read: () => Promise<ModuleDocs>): Promise<ModuleDocs> => {
     const load = async (): Promise<ModuleDocs> => {
       const docs = await read().catch((error: unknown) => {
         if (!(error instanceof UnreadableArchive)) throw error
@@ -66,30 +66,31 @@ export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFo
         return { inputs: [], outputs: [], problems: [problem], readme: `The README cannot be shown: ${error.message}.` }
       })
       // The texts are slices that would keep whole files in memory.
-      known.set(key, structuredClone(docs))
+      docsCache.set(key, structuredClone(docs))
       return docs
     }
-    return known.get(key) ?? (await limit.run(async () => known.get(key) ?? (await load())))
+    return docsCache.get(key) ?? (await limit.run(async () => docsCache.get(key) ?? (await load())))
   }
   const readCached = async ({ digest, subfolder }: ModuleState, signal: AbortSignal): Promise<ModuleDocs> => {
     await using blob = await blobs.open(digest)
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
     const root = joinPath('', subfolder)
     const isWanted = (path: string) => parentOf(path) === root && (isReadme(path) || isConfiguration(path))
-    return await describe(await readConfigurationFiles(blob, signal, isWanted, decode), root)
+    return await buildDocs(await readConfigurationFiles(blob, signal, isWanted, decode), root)
   }
   const readPublished = async (id: ModuleId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)
-    return { ...(await describe(texts, '')), calls: await calls.summarize(texts, id) }
+    return { ...(await buildDocs(texts, '')), calls: await calls.summarize(texts, id) }
   }
   return async (id: ModuleId, publishedAt?: number): Promise<ModuleDocs | undefined> => {
     const signal = AbortSignal.timeout(READ_LIMIT_MS)
     if (publishedAt !== undefined)
-      return await once(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
+      return await getOrLoad(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
     if ((await cachedModules.read(id)) === undefined) await obtain?.(id, signal)
     const state = (await cachedModules.read(id))?.state
     return (
-      state && (await once(`${state.digest} ${state.subfolder} ${state.cachedAt}`, () => readCached(state, signal)))
+      state &&
+      (await getOrLoad(`${state.digest} ${state.subfolder} ${state.cachedAt}`, () => readCached(state, signal)))
     )
   }
 }
@@ -115,7 +116,7 @@ export async function readTexts(tree: ModuleTree, signal: AbortSignal): Promise<
   return texts
 }
 
-async function describe(texts: Texts, root: string): Promise<ModuleDocs> {
+async function buildDocs(texts: Texts, root: string): Promise<ModuleDocs> {
   const own = [...texts].filter(([path]) => parentOf(path) === root)
   const [, text = 'The README is too large to be shown.'] = own.find(([path]) => isReadme(path)) ?? ['', '']
   const readme =
@@ -125,7 +126,7 @@ async function describe(texts: Texts, root: string): Promise<ModuleDocs> {
   return { readme, ...(await readModuleInterface(new Map(own.map(([path, each]) => [posix.basename(path), each])))) }
 }
 
-/** Terraform reads only UTF-8, but a README comes in whatever its author's editor wrote. */
+/** Terraform reads only UTF-8, but a README can have any encoding. */
 function decode(path: string, bytes: Buffer): string {
   return isReadme(path) ? decodeByGuess(bytes) : bytes.toString()
 }

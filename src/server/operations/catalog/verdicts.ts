@@ -6,13 +6,13 @@ import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { type CachedAddress, isCached, versionOf } from './cached-address.ts'
 
 /** The date and the signer of a cached version almost never change. */
-const KEEP_MS = 600_000
+const TTL_MS = 600_000
 const RETRY_MS = 30_000
 const MAX_ADDRESSES = 20_000
-/** For the dates and signers of the in-house versions of one address. */
-const LEARN_MS = 2_000
+/** The time limit for looking up the dates and signers of one address's in-house versions. */
+const LOOKUP_TIMEOUT_MS = 2_000
 
-interface Verdict {
+interface Evaluation {
   /** Changes with the items. */
   readonly state: string
   readonly hidden: ReadonlySet<Version>
@@ -20,26 +20,31 @@ interface Verdict {
   readonly validUntil: number
 }
 
-/** Remembers which versions a policy hides, because checking them reads a record for each version. */
+/** Caches which versions a policy hides, because checking them reads a record for each version. */
 export class Verdicts {
   readonly #now: () => number
   /** A reload creates new filters. */
-  readonly #known = new WeakMap<PolicyFilter, LRUCache<string, Verdict>>()
+  readonly #known = new WeakMap<PolicyFilter, LRUCache<string, Evaluation>>()
 
   constructor(now: () => number) {
     this.#now = now
   }
 
-  /** The last result of `judge`, if it still applies. */
+  /** The last result of `evaluate`, if it still applies. */
   find(filter: PolicyFilter, group: CachedAddress): ReadonlySet<Version> | undefined {
-    const verdict = this.#known.get(filter)?.get(group.address)
-    return verdict?.state === stateOf(group) && this.#now() < verdict.validUntil ? verdict.hidden : undefined
+    const evaluation = this.#known.get(filter)?.get(group.address)
+    return evaluation?.state === fingerprintItems(group) && this.#now() < evaluation.validUntil
+      ? evaluation.hidden
+      : undefined
   }
 
-  /** The hidden versions of a provider or module. Contacts only in-house origins. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Finds the hidden versions of a provider or module. Contacts only in-house origins.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async judge(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
     const item = parseFullAddress(group.address)
-    const call = ownCall(LEARN_MS)
+    const call = ownCall(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would allow them.
     const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
@@ -47,20 +52,20 @@ export class Verdicts {
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
       if (call.deadline.remainingMs() > 0) await filter.learn({ ...item, version }, call)
     }
-    // As in a client's version list, a version stays visible until its signer is known. The next verdict learns more.
-    let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? KEEP_MS : RETRY_MS)
-    for (const [version, objections] of await filter.judgeVersions(item, [...new Set(group.items.map(versionOf))])) {
-      for (const { until = Infinity } of objections.filter(({ enforced }) => enforced)) {
+    // As in a client's version list, a version stays visible until its signer is known. A later run looks up more.
+    let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
+    for (const [version, violations] of await filter.judgeVersions(item, [...new Set(group.items.map(versionOf))])) {
+      for (const { until = Infinity } of violations.filter(({ enforced }) => enforced)) {
         hidden.add(version)
         validUntil = Math.min(validUntil, until)
       }
     }
-    const known = this.#known.get(filter) ?? new LRUCache<string, Verdict>({ max: MAX_ADDRESSES })
-    this.#known.set(filter, known.set(group.address, { state: stateOf(group), hidden, validUntil }))
+    const known = this.#known.get(filter) ?? new LRUCache<string, Evaluation>({ max: MAX_ADDRESSES })
+    this.#known.set(filter, known.set(group.address, { state: fingerprintItems(group), hidden, validUntil }))
     return hidden
   }
 }
 
-function stateOf({ items }: CachedAddress): string {
+function fingerprintItems({ items }: CachedAddress): string {
   return `${items.length} ${items.reduce((sum, each) => sum + (isCached(each) ? each.cachedAt : each.publishedAt), 0)}`
 }

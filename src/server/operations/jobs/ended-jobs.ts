@@ -6,14 +6,14 @@ import { JobItems, MAX_ITEMS } from './job-items.ts'
 import type { JobJournals } from './job-journal.ts'
 
 const MAX_KEPT = 200
-const KEPT_MS = 30 * 24 * 3_600_000
+const RETENTION_MS = 30 * 24 * 3_600_000
 
-/** True if an ended job is not kept any more. `place` counts ended jobs from 0, the newest first. */
+/** True if an ended job is past retention. `rank` counts ended jobs from 0, newest first. */
 export function isExpired(
   { finishedAt = '' }: Pick<Job, 'finishedAt'>,
   { place, now }: { place: number; now: number },
 ): boolean {
-  return !(place < MAX_KEPT && now - Date.parse(finishedAt) < KEPT_MS)
+  return !(place < MAX_KEPT && now - Date.parse(finishedAt) < RETENTION_MS)
 }
 
 export interface EndedJobsParts {

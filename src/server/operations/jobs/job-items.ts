@@ -1,7 +1,6 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { Job, JobItem, JobOutcome, JobResult } from './job.ts'
 
-/** The most items that one job may have. */
 export const MAX_ITEMS = 100_000
 
 /** Which items to list. The outcome `failed` stands for every unsuccessful one. */
@@ -17,10 +16,10 @@ export interface JobPage<T> {
   readonly next?: string
 }
 
-/** The items of one job, in the order in which they were added, with their sums. */
+/** The items of one job in insertion order, with their totals. */
 export class JobItems {
   readonly #items: JobItem[] = []
-  readonly #places = new Map<string, number>()
+  readonly #indexes = new Map<string, number>()
   readonly #outcomes: Record<JobOutcome, number> = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 }
   #bytes = 0
   #totalBytes = 0
@@ -40,8 +39,8 @@ export class JobItems {
   }
 
   get(item: string): JobItem | undefined {
-    const place = this.#places.get(item)
-    return place === undefined ? undefined : this.#items[place]
+    const index = this.#indexes.get(item)
+    return index === undefined ? undefined : this.#items[index]
   }
 
   all(): Iterable<JobItem> {
@@ -50,7 +49,7 @@ export class JobItems {
 
   /** False if the item exists already. @throws MirrorError `REQUEST_INVALID` beyond 100,000 items */
   add({ item, totalBytes }: { readonly item: string; readonly totalBytes?: number }): boolean {
-    if (this.#places.has(item)) return false
+    if (this.#indexes.has(item)) return false
     this.#put({ item, outcome: null, bytes: 0, ...(totalBytes === undefined ? {} : { totalBytes }) })
     return true
   }
@@ -64,7 +63,10 @@ export class JobItems {
     return true
   }
 
-  /** Sets the outcome of an item, and adds it if needed; undefined if it had one before. @throws MirrorError as `add` */
+  /**
+   * Sets an item's outcome, and adds the item if needed. Returns undefined if it already had an outcome.
+   * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
+   */
   settle(item: string, { bytes = 0, ...rest }: JobResult): JobItem | undefined {
     const before = this.get(item)
     if (before !== undefined && before.outcome !== null) return undefined
@@ -90,11 +92,11 @@ export class JobItems {
 
   /** An unknown `after` gives the first page. */
   page({ after, limit, outcome }: JobItemQuery): JobPage<JobItem> {
-    const place = after === undefined ? undefined : this.#places.get(after)
+    const index = after === undefined ? undefined : this.#indexes.get(after)
     const items: JobItem[] = []
-    for (let at = place === undefined ? 0 : place + 1; at < this.#items.length; at++) {
+    for (let at = index === undefined ? 0 : index + 1; at < this.#items.length; at++) {
       const item = this.#items[at]
-      if (item === undefined || !isPicked(item, outcome)) continue
+      if (item === undefined || !matchesOutcome(item, outcome)) continue
       const last = items.at(-1)
       if (items.length === limit && last !== undefined) return { items, next: last.item }
       items.push(item)
@@ -103,15 +105,15 @@ export class JobItems {
   }
 
   #put(item: JobItem): void {
-    const place = this.#places.get(item.item)
-    if (place === undefined) {
-      if (this.size >= MAX_ITEMS) throw tooMany()
-      this.#places.set(item.item, this.size)
+    const index = this.#indexes.get(item.item)
+    if (index === undefined) {
+      if (this.size >= MAX_ITEMS) throw tooManyItemsError()
+      this.#indexes.set(item.item, this.size)
       this.#items.push(item)
     } else {
-      const before = this.#items[place]
+      const before = this.#items[index]
       if (before !== undefined) this.#count(before, -1)
-      this.#items[place] = item
+      this.#items[index] = item
     }
     this.#count(item, 1)
   }
@@ -130,13 +132,13 @@ export function isHere({ outcome }: Pick<JobItem, 'outcome'>): boolean {
   return outcome === 'done' || outcome === 'held'
 }
 
-function isPicked({ outcome }: JobItem, wanted: JobOutcome | undefined): boolean {
+function matchesOutcome({ outcome }: JobItem, wanted: JobOutcome | undefined): boolean {
   if (wanted === undefined) return true
   if (wanted === 'failed') return outcome !== null && !isHere({ outcome })
   return outcome === wanted
 }
 
-function tooMany(): MirrorError<'REQUEST_INVALID'> {
+function tooManyItemsError(): MirrorError<'REQUEST_INVALID'> {
   const problem = `a job may have at most ${MAX_ITEMS} items; split the request`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

@@ -10,7 +10,7 @@ import { isFinal, type Job, type JobItem } from './job.ts'
  * outcomes of items, the start and a cancellation. At the end, the final state and all items replace these entries.
  */
 
-const PREFIX = 'jobs-'
+const JOURNAL_PREFIX = 'jobs-'
 
 const count = z.int().nonnegative()
 const outcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
@@ -71,7 +71,7 @@ export interface StoredJob {
   readonly cancelledAt: string | undefined
 }
 
-/** The job journals in the state store. An unreadable journal is logged and left in place; other jobs are not affected. */
+/** The job journals in the state store. An unreadable journal is logged and left in place, and affects no other job. */
 export class JobJournals {
   readonly #store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
   readonly #log: Log
@@ -84,12 +84,15 @@ export class JobJournals {
   /** The ids of all jobs, in any order. @throws MirrorError `STORAGE_FAILED` */
   async ids(): Promise<string[]> {
     const names = await this.#store.journals()
-    return names.filter((name) => name.startsWith(PREFIX)).map(jobIdOf)
+    return names.filter((name) => name.startsWith(JOURNAL_PREFIX)).map(jobIdOf)
   }
 
-  /** Only one caller at a time may open the journal of a job, and must dispose of it. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Only one caller at a time may open a job's journal, and must dispose of it.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   open(id: string): Promise<Journal> {
-    return this.#store.journal(PREFIX + id)
+    return this.#store.journal(JOURNAL_PREFIX + id)
   }
 
   /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
@@ -115,15 +118,17 @@ export class JobJournals {
     return (await readJob(journal)).items
   }
 
-  /** Succeeds also if there is none. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Also succeeds if the journal does not exist.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   delete(id: string): Promise<void> {
-    return this.#store.deleteJournal(PREFIX + id)
+    return this.#store.deleteJournal(JOURNAL_PREFIX + id)
   }
 }
 
-/** The id of the job that a journal belongs to. */
 export function jobIdOf(journalName: string): string {
-  return journalName.slice(PREFIX.length)
+  return journalName.slice(JOURNAL_PREFIX.length)
 }
 
 /** The items in any part of a journal. */
@@ -131,14 +136,17 @@ export function itemsIn(lines: readonly unknown[]): JobItem[] {
   return lines.map((line) => entry.safeParse(line).data).flatMap((data) => (data && 'item' in data ? [data.item] : []))
 }
 
-/** Reads a whole journal, or its first entry alone if `until` says so. @throws Error if the first entry is damaged */
+/**
+ * Reads a whole journal, or only its first entry if `until` returns true.
+ * @throws Error if the first entry is damaged
+ */
 export async function readJob(
   journal: Journal,
   { until = () => false }: { until?: (stored: Job) => boolean } = {},
 ): Promise<StoredJob> {
   let first: z.infer<typeof head> | undefined
   const items: JobItem[] = []
-  const moments: { startedAt?: string; cancelledAt?: string } = {}
+  const timestamps: { startedAt?: string; cancelledAt?: string } = {}
   for await (const line of journal.read()) {
     if (first === undefined) {
       first = head.parse(line)
@@ -149,10 +157,10 @@ export async function readJob(
     // The job repeats an item whose outcome is unreadable.
     if (data === undefined) continue
     if ('item' in data) items.push(data.item)
-    else Object.assign(moments, data)
+    else Object.assign(timestamps, data)
   }
   if (first === undefined) throw new Error('the journal is empty')
-  const { startedAt, cancelledAt } = moments
+  const { startedAt, cancelledAt } = timestamps
   return { job: first.job, request: first.request, items, startedAt, cancelledAt }
 }
 

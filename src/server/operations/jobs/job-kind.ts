@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { Job, JobCoverage, JobItem, JobKindName, JobResult } from './job.ts'
 
-/** What jobs of one kind do. After a restart of the process, `run` is called again, with the outcomes so far. */
+/** Implements one kind of job. After a restart, `run` is called again with the outcomes so far. */
 export interface JobKind<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
@@ -10,8 +10,8 @@ export interface JobKind<Request> {
   /** Rejects a request that can only fail, before the job is created. @throws MirrorError with the reason */
   check?(request: Request): Promise<void>
   /**
-   * Does the work. A problem with one item becomes its outcome. An exception fails the whole job, unless `job.signal` has
-   * aborted because the job was cancelled or the process stops.
+   * Runs the job. A problem with one item becomes that item's outcome. An exception fails the whole job, unless
+   * `job.signal` has aborted because of a cancellation or shutdown.
    */
   run(request: Request, job: JobContext): Promise<void>
 }
@@ -39,9 +39,9 @@ export interface JobContext {
   /** The job and all its items, as they are now. */
   snapshot(): { readonly job: Job; readonly items: readonly JobItem[] }
   /**
-   * Does `work` for each item, a few in parallel. Pauses while clients wait for origins, and stops when the signal aborts
-   * or `work` throws.
-   * @throws the first error of `items` or `work`, after running work has ended; the reason of the signal
+   * Runs `work` for each item, a few in parallel. Pauses while clients wait for origins, and stops when the signal
+   * aborts or `work` throws.
+   * @throws the first error from `items` or `work` once running work has ended, or the signal's reason
    */
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void>
 }

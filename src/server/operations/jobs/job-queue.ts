@@ -8,7 +8,7 @@ import { JobRun } from './job-run.ts'
 import type { LiveJob } from './live-job.ts'
 
 /** Jobs of each kind that run in parallel. Verification limits its disk reads, and two jobs would double them. */
-const AT_ONCE: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 }
+const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 }
 
 export interface JobQueueParts {
   readonly journals: JobJournals
@@ -20,7 +20,7 @@ export interface JobQueueParts {
   readonly log: Log
 }
 
-interface Running {
+interface RunningJob {
   readonly live: LiveJob
   /** Why the job has to stop early. */
   ending?: MirrorError<'JOB_CANCELLED' | 'SHUTTING_DOWN'>
@@ -30,13 +30,13 @@ interface Running {
 }
 
 /** The final state of a job; undefined if the process stops, and the next one will resume the job. */
-type End = Pick<Job, 'state' | 'reason'> | undefined
+type FinalState = Pick<Job, 'state' | 'reason'> | undefined
 
 /** Runs jobs in order, with a limit for each kind. */
 export class JobQueue {
   readonly #parts: JobQueueParts
   readonly #waiting = new Map<string, LiveJob>()
-  readonly #running = new Map<string, Running>()
+  readonly #running = new Map<string, RunningJob>()
   #closing: MirrorError<'SHUTTING_DOWN'> | undefined
 
   constructor(parts: JobQueueParts) {
@@ -85,16 +85,16 @@ export class JobQueue {
 
   #beginNext(): void {
     for (const live of this.#waiting.values()) {
-      const alike = [...this.#running.values()].filter((running) => running.live.kind === live.kind)
-      if (this.#closing !== undefined || alike.length >= AT_ONCE[live.kind]) continue
+      const sameKind = [...this.#running.values()].filter((running) => running.live.kind === live.kind)
+      if (this.#closing !== undefined || sameKind.length >= CONCURRENCY[live.kind]) continue
       this.#waiting.delete(live.id)
-      const running: Running = { live, done: Promise.resolve() }
+      const running: RunningJob = { live, done: Promise.resolve() }
       this.#running.set(live.id, running)
       running.done = this.#runToEnd(running)
     }
   }
 
-  async #runToEnd(running: Running): Promise<void> {
+  async #runToEnd(running: RunningJob): Promise<void> {
     const { live } = running
     const { log, onEnd } = this.#parts
     try {
@@ -106,7 +106,7 @@ export class JobQueue {
         { job: live.id, err: error },
         'a job ended, but its journal could not be written: it will run again after a restart',
       )
-      live.change({ state: 'failed', reason: reasonOf(error), finishedAt: this.#time() })
+      live.change({ state: 'failed', reason: toFailureReason(error), finishedAt: this.#time() })
     } finally {
       this.#running.delete(live.id)
       this.#beginNext()
@@ -115,7 +115,7 @@ export class JobQueue {
   }
 
   /** @throws MirrorError `STORAGE_*`; Error if its journal was damaged */
-  async #run(running: Running): Promise<End> {
+  async #run(running: RunningJob): Promise<FinalState> {
     const { live } = running
     const { journals, clientWork } = this.#parts
     await using journal = await journals.open(live.id)
@@ -136,7 +136,7 @@ export class JobQueue {
     return end
   }
 
-  async #work(running: Running, run: JobRun, request: unknown): Promise<End> {
+  async #work(running: RunningJob, run: JobRun, request: unknown): Promise<FinalState> {
     const { kindOf, log } = this.#parts
     let failure: unknown
     try {
@@ -154,7 +154,7 @@ export class JobQueue {
     failure ??= run.signal.reason
     if (failure === undefined) return { state: 'done' }
     log.warn({ job: running.live.id, err: failure }, 'a job failed')
-    return { state: 'failed', reason: reasonOf(failure) }
+    return { state: 'failed', reason: toFailureReason(failure) }
   }
 
   async #cancelWaiting(live: LiveJob): Promise<void> {
@@ -177,6 +177,6 @@ export class JobQueue {
 }
 
 /** The message of an unexpected error may contain secrets, so only the log shows it. */
-function reasonOf(error: unknown): string {
+function toFailureReason(error: unknown): string {
   return isMirrorError(error) ? error.message : 'unexpected error; see the log of the mirror'
 }

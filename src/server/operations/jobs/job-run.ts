@@ -9,9 +9,9 @@ import type { JobContext } from './job-kind.ts'
 import type { LiveJob } from './live-job.ts'
 
 /** Items of one job that are worked on in parallel. */
-const AT_ONCE = 4
+const CONCURRENCY = 4
 /** An item waits no longer than this while clients need the origins. */
-const GIVE_WAY_MS = 30_000
+const MAX_YIELD_MS = 30_000
 /** No further item starts while this many outcomes are not durable yet. */
 const MAX_UNWRITTEN = 64
 
@@ -21,7 +21,7 @@ export class JobRun implements JobContext {
   readonly #live: LiveJob
   readonly #journal: Journal
   readonly #clientWork: ClientWork
-  readonly #ending = new AbortController()
+  readonly #abortController = new AbortController()
   readonly #writing = new Set<Promise<void>>()
 
   constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ClientWork }) {
@@ -32,12 +32,12 @@ export class JobRun implements JobContext {
   }
 
   get signal(): AbortSignal {
-    return this.#ending.signal
+    return this.#abortController.signal
   }
 
-  /** Tells the run to stop. */
+  /** Signals the run to stop. */
   end(reason: Error): void {
-    this.#ending.abort(reason)
+    this.#abortController.abort(reason)
   }
 
   add(items: Iterable<{ readonly item: string; readonly totalBytes?: number }>): void {
@@ -76,14 +76,18 @@ export class JobRun implements JobContext {
   }
 
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(withPauses(items), { atOnce: AT_ONCE, signal: this.signal, before: () => this.#turn() }, work)
+    return each(
+      withPauses(items),
+      { atOnce: CONCURRENCY, signal: this.signal, before: () => this.#waitForSlot() },
+      work,
+    )
   }
 
   /** Writes an entry in the background. If that fails, the run stops. */
   write(entry: JobEntry): void {
     const writing: Promise<void> = this.#journal
       .append(entry)
-      .catch((error: unknown) => this.#ending.abort(error))
+      .catch((error: unknown) => this.#abortController.abort(error))
       .finally(() => this.#writing.delete(writing))
     this.#writing.add(writing)
   }
@@ -94,8 +98,8 @@ export class JobRun implements JobContext {
   }
 
   /** Waits until another item may start. */
-  async #turn(): Promise<void> {
+  async #waitForSlot(): Promise<void> {
     while (this.#writing.size >= MAX_UNWRITTEN) await Promise.race(this.#writing)
-    await this.#clientWork.giveWay({ maxMs: GIVE_WAY_MS, signal: this.signal })
+    await this.#clientWork.giveWay({ maxMs: MAX_YIELD_MS, signal: this.signal })
   }
 }

@@ -10,8 +10,8 @@ export interface Watched {
 }
 
 /**
- * The events of a job for one watcher. A slow watcher gets fewer events, but never outdated ones: only the names of changed
- * items are stored, so memory stays bounded.
+ * The events of a job for one watcher. A slow watcher gets fewer events, but never outdated ones. Only the names of
+ * changed items are stored, so memory stays bounded.
  */
 export class JobWatch {
   readonly #watched: Watched
@@ -35,7 +35,7 @@ export class JobWatch {
     const { job } = this.#watched
     yield { event: 'job', data: job }
     let final = isFinal(job.state)
-    while (!final && (await this.#waits(signal))) {
+    while (!final && (await this.#waitForChanges(signal))) {
       const changed = this.#changed
       this.#changed = new Set()
       this.#jobChanged = false
@@ -51,7 +51,7 @@ export class JobWatch {
   }
 
   /** True if there are new events; false if the signal has aborted. */
-  async #waits(signal: AbortSignal): Promise<boolean> {
+  async #waitForChanges(signal: AbortSignal): Promise<boolean> {
     const aborted = (): void => this.#next.resolve()
     signal.addEventListener('abort', aborted, { once: true })
     try {

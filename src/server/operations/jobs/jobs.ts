@@ -25,8 +25,8 @@ export interface JobsParts {
 }
 
 /**
- * Work in the background. Each job has a journal, so the next process resumes what this one did not finish, and skips
- * items that have an outcome. Ended jobs are kept for 30 days, 200 at most.
+ * Runs background jobs. Each job has a journal, so the next process resumes unfinished jobs, and skips items that have
+ * an outcome. Up to 200 ended jobs are kept for 30 days.
  */
 export class Jobs {
   readonly #now: () => number
@@ -48,7 +48,7 @@ export class Jobs {
     this.#journals = journals
     this.#ended = new EndedJobs({ journals, now, log })
     const kindOf = (name: JobKindName) => this.#kinds.get(name)
-    this.#queue = new JobQueue({ journals, kindOf, clientWork, onEnd: (live) => this.#keep(live), now, log })
+    this.#queue = new JobQueue({ journals, kindOf, clientWork, onEnd: (live) => this.#moveToEnded(live), now, log })
   }
 
   /** Adds a kind. Must be called before a job of that kind starts or resumes. */
@@ -59,7 +59,7 @@ export class Jobs {
 
   /**
    * Starts or queues a job. It is durable when this resolves.
-   * @throws MirrorError what the kind's `check` throws; `TOO_MANY_JOBS`, `SHUTTING_DOWN`, `STORAGE_*`
+   * @throws MirrorError `TOO_MANY_JOBS`, `SHUTTING_DOWN`, `STORAGE_*`, or any error from the handler's `check`
    */
   async start<Request>(kind: JobKind<Request>, request: Request): Promise<Job> {
     await kind.check?.(request)
@@ -80,7 +80,10 @@ export class Jobs {
     return job
   }
 
-  /** Resumes unfinished jobs of the previous process. Unreadable jobs are logged and skipped. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Resumes the previous process's unfinished jobs. Unreadable jobs are logged and skipped.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async resumeAll(): Promise<void> {
     for (const id of (await this.#journals.ids()).sort()) await this.resume(id)
     await this.#ended.prune()
@@ -136,7 +139,10 @@ export class Jobs {
     return job
   }
 
-  /** The items of a job, in the order in which they were added. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  /**
+   * A page of a job's items, in insertion order.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
+   */
   async items(id: string, query: JobItemQuery): Promise<JobPage<JobItem>> {
     return (await this.#itemsOf(id)).page(query)
   }
@@ -147,8 +153,9 @@ export class Jobs {
   }
 
   /**
-   * The current state of the job, then its changes, until it ends, the signal aborts or the process stops. A slow reader
-   * gets fewer events, but never outdated ones. @throws MirrorError `ITEM_NOT_FOUND` before the first event
+   * Yields the job's current state, then its changes, until it ends, the signal aborts or the process stops. A slow
+   * reader gets fewer events, but never outdated ones.
+   * @throws MirrorError `ITEM_NOT_FOUND` before the first event
    */
   events(id: string, signal: AbortSignal): AsyncIterable<JobEvent> {
     const live = this.#live.get(id)
@@ -157,8 +164,9 @@ export class Jobs {
   }
 
   /**
-   * Cancels a job for good. When this resolves, all its work has stopped, except downloads that clients wait for too. An
-   * ended job stays as it is. @throws MirrorError `ITEM_NOT_FOUND`, `SHUTTING_DOWN`, `STORAGE_*`
+   * Cancels a job permanently. When this resolves, all its work has stopped, except downloads that clients also wait
+   * for. An ended job is unchanged.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `SHUTTING_DOWN`, `STORAGE_*`
    */
   async cancel(id: string): Promise<Job> {
     const live = this.#live.get(id)
@@ -181,7 +189,7 @@ export class Jobs {
     return await this.#ended.items(id)
   }
 
-  #keep(live: LiveJob): void {
+  #moveToEnded(live: LiveJob): void {
     this.#ended.add(live.job)
     this.#live.delete(live.id)
     void this.#ended.prune()

@@ -3,13 +3,12 @@ import { isFinal, type Job, type JobEvent, type JobItem, type JobKindName, type 
 import { JobItems } from './job-items.ts'
 import { JobWatch } from './job-watch.ts'
 
-/** A job without the sums over its items. */
 export type JobHead = Omit<Job, 'progress' | 'outcomes'>
 
 /** A queued or running job, with its items and watchers. */
 export class LiveJob {
   readonly items = new JobItems()
-  readonly #watches = new Set<JobWatch>()
+  readonly #watchers = new Set<JobWatch>()
   readonly #observer: JobObserver | undefined
   #head: JobHead
 
@@ -41,48 +40,51 @@ export class LiveJob {
     this.#head = { ...this.#head, ...change }
     const { state: to } = this.#head
     if (to !== from) this.#observer?.jobMoved({ kind, from, to })
-    this.#tell()
+    this.#notifyWatchers()
   }
 
-  /** @throws MirrorError as `JobItems.add` */
+  /** @throws MirrorError `REQUEST_INVALID` beyond 100,000 items */
   add(items: Iterable<{ readonly item: string; readonly totalBytes?: number }>): void {
     let added = false
     for (const item of items) added = this.items.add(item) || added
-    if (added) this.#tell()
+    if (added) this.#notifyWatchers()
   }
 
   progressed(item: string, bytes: number, totalBytes?: number): void {
-    if (this.items.progressed(item, bytes, totalBytes)) this.#tell(item)
+    if (this.items.progressed(item, bytes, totalBytes)) this.#notifyWatchers(item)
   }
 
-  /** As `JobItems.settle`. @throws MirrorError as `JobItems.add` */
+  /**
+   * See `JobItemList.settle`.
+   * @throws MirrorError `REQUEST_INVALID` beyond 100,000 items
+   */
   settle(item: string, result: JobResult): JobItem | undefined {
     const settled = this.items.settle(item, result)
     if (settled === undefined) return undefined
     this.#observer?.jobItemSettled({ kind: this.kind, outcome: result.outcome })
-    this.#tell(item)
+    this.#notifyWatchers(item)
     return settled
   }
 
-  /** As `JobItems.lose`. */
+  /** See `JobItemList.markLost`. */
   lose(item: string, reason: string): JobItem | undefined {
     const lost = this.items.lose(item, reason)
-    if (lost !== undefined) this.#tell(item)
+    if (lost !== undefined) this.#notifyWatchers(item)
     return lost
   }
 
-  /** As `Jobs.events`. */
+  /** See `JobScheduler.events`. */
   async *events(signal: AbortSignal): AsyncGenerator<JobEvent, void, undefined> {
     const watch = new JobWatch(this)
-    this.#watches.add(watch)
+    this.#watchers.add(watch)
     try {
       yield* watch.events(signal)
     } finally {
-      this.#watches.delete(watch)
+      this.#watchers.delete(watch)
     }
   }
 
-  #tell(item?: string): void {
-    for (const watch of this.#watches) watch.changed(item)
+  #notifyWatchers(item?: string): void {
+    for (const watch of this.#watchers) watch.changed(item)
   }
 }

@@ -27,7 +27,10 @@ export interface AddressOperations extends KnownVersions {
   explainVersion(version: Version): Promise<Omit<ExplainedVersion, 'list'>>
   /** Allows rejected archives to be downloaded again. */
   forgetRefusals?(version: Version | undefined): void
-  /** Compares a version with its origin. Errors are those of `Refresh.refresh`. */
+  /**
+   * Compares a version with its origin.
+   * @throws the same errors as `OriginRefresher.refresh`
+   */
   refresh(version: Version, options: { accept: boolean }): Promise<Omit<RefreshResult, 'address' | 'version'>>
   /** The versions that have any record. */
   recordedVersions(): Promise<Version[]>
@@ -53,7 +56,7 @@ export interface Rows {
 
 export type UsageOf = (name: string) => Pick<Rows[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
 
-/** One kind of item. Shared operations keep their policy, and leave the rest to this. */
+/** The operations for one kind of item. Shared operations implement the common rules, and delegate the rest here. */
 export interface Kind<K extends ItemKind> {
   at(address: Addresses[K]): AddressOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */

@@ -20,7 +20,10 @@ export interface CachedCopiesParts {
   readonly shutdown: AbortSignal
 }
 
-/** Everything that this mirror's data directory has of a version, in any spelling, pinned or not. Methods throw MirrorError `STORAGE_*`. */
+/**
+ * Finds and deletes all copies of a version in the data directory, in any spelling, even if pinned. Methods throw
+ * MirrorError `STORAGE_*`.
+ */
 export class CachedCopies {
   readonly #parts: CachedCopiesParts
 
@@ -34,12 +37,12 @@ export class CachedCopies {
     return ITEM_KINDS.flatMap((kind) => inventory.page({ kind, origin, limit: Infinity }).items.map(({ name }) => name))
   }
 
-  /** The digests of its archives, also of evicted ones. */
+  /** The digests of a version's archives, including evicted ones. */
   async findDigests(item: ItemVersion): Promise<Sha256[]> {
     return (await forAddress(this.#parts.kinds, item).findRecorded(item.version)).flatMap(({ digests }) => digests)
   }
 
-  /** Deletes its records, after which it is no longer served. Returns the names of the items that were cached. */
+  /** Deletes a version's records, so that it is no longer served. Returns the names of the items that were cached. */
   async forget(item: ItemVersion): Promise<string[]> {
     const { kinds, removal } = this.#parts
     const forget = async (id: ItemVersion) => (await removal.removeVersion(id, 'invalid', { forget: true })).removed
@@ -68,7 +71,7 @@ export class CachedCopies {
     return result
   }
 
-  /** Replaces the remembered version list, and with it the cached responses. */
+  /** Replaces the cached version list, and with it the cached responses. */
   async refreshList(item: ItemVersion): Promise<void> {
     // It fails if this was the last version. Whatever the reason, the old list expires within seconds.
     await forAddress(this.#parts.kinds, item)

@@ -37,13 +37,13 @@ export interface CleanupParts {
   readonly repositories: Pick<RepositoryOperations, 'purge'>
   /** True while this process adds the items of an import. */
   readonly isImporting: () => boolean
-  /** Milliseconds, from a time as the configuration writes it. */
+  /** Parses a duration in the configuration's syntax into milliseconds. */
   readonly parseTime: (text: string) => number | undefined
   readonly now: () => number
   readonly log: Log
 }
 
-/** Purges what no pin set includes. Each item is removed as by a purge of its own, so checksums and in-house files stay. */
+/** Purges the items that are in no pin set. As with a normal purge, checksums and in-house files stay. */
 export class Cleanup {
   readonly #parts: CleanupParts
 
@@ -62,7 +62,7 @@ export class Cleanup {
     const usedBefore = unusedFor === undefined ? Number.POSITIVE_INFINITY : now() - parseAge(unusedFor, this.#parts)
     const stored = await listStored(signal)
     this.#assertNoImport()
-    this.#assertGuarded(request, stored)
+    this.#assertSafeToRun(request, stored)
     const named = selectNamed(request, stored)
     const { lastActive, hasUses } = await this.#readActivity(stored)
     const isOld = (item: StoredItem) => lastActive(item) < usedBefore
@@ -97,7 +97,7 @@ export class Cleanup {
   }
 
   /** Exports carry no pins, so on a new sealed mirror everything is unpinned. */
-  #assertGuarded({ prefix, unusedFor }: CleanupRequest, stored: readonly StoredItem[]): void {
+  #assertSafeToRun({ prefix, unusedFor }: CleanupRequest, stored: readonly StoredItem[]): void {
     const { pins } = this.#parts
     const [unreadable] = pins.unreadable
     if (unreadable !== undefined)
@@ -127,7 +127,7 @@ export class Cleanup {
     }
   }
 
-  /** An item stays if it is pinned or no longer old when its turn comes. */
+  /** Skips an item that was pinned or used after it was chosen. */
   async #remove(
     chosen: readonly StoredItem[],
     isOld: (item: StoredItem) => boolean,

@@ -7,7 +7,7 @@ import { ago, factOf } from './fact.ts'
 /** Whether an origin lists a version, as far as that is known. */
 type Listing = 'listed' | 'notListed' | 'unknown'
 
-/** What the remembered list of an origin says. */
+/** The findings from an origin's cached version list. */
 export interface ExplainedList {
   readonly listing: Listing
   /** The next request queries the origin for a new list. */
@@ -15,7 +15,7 @@ export interface ExplainedList {
   readonly facts: readonly Fact[]
 }
 
-/** Explains a remembered list, and whether `version` is in it. Times in milliseconds. */
+/** Explains a cached version list, and whether `version` is in it. Times are in milliseconds. */
 export function explainList(
   { found, failure }: RememberedList<OriginList>,
   version: Version | undefined,
@@ -38,6 +38,6 @@ export function explainList(
   const has = version === undefined ? '' : isListed ? `, including ${version}` : `, but not ${version}`
   const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}`
   const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
-  const odd = problems.map((problem): Fact => ({ about: 'list', verdict: 'refused', text: problem }))
-  return { listing, isStale, facts: [{ about: 'list', verdict, text, at }, ...odd.slice(0, 10), ...failed] }
+  const rejected = problems.map((problem): Fact => ({ about: 'list', verdict: 'refused', text: problem }))
+  return { listing, isStale, facts: [{ about: 'list', verdict, text, at }, ...rejected.slice(0, 10), ...failed] }
 }

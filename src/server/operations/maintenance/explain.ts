@@ -18,7 +18,10 @@ import { type ExplainedList, explainList } from './explain-list.ts'
 import { summarizeAddress, summarizeVersion } from './explanation-summary.ts'
 import { nameVersions } from './fact.ts'
 
-/** The list of a sealed origin is never used. The text speaks of this origin only, because in-house origins are not sealed. */
+/**
+ * A sealed origin's version list is never used. The text names only this origin, because in-house origins are not
+ * sealed.
+ */
 const SEALED: ExplainedList = {
   listing: 'unknown',
   isStale: false,
@@ -43,7 +46,7 @@ export interface ExplainParts {
   readonly freshForMs: Reloadable<number>
 }
 
-/** Explains why a client sees what it sees, from what is known: no origin is queried. */
+/** Explains whether and why clients can use an item, without querying any origin. */
 export class Explain {
   readonly #parts: ExplainParts
 

@@ -8,18 +8,18 @@ export interface ExplainedVersion {
   readonly list: ExplainedList
   /** How many of its archives are cached. */
   readonly cached: number
-  /** How many platforms have accepted evidence; for a module, 1 if it is cached. */
+  /** How many platforms have verified metadata. For a module, 1 if it is cached. */
   readonly known: number
   readonly facts: readonly Fact[]
 }
 
-/** Summarizes a provider or module of which `cached` versions are cached. Continues a sentence that begins with its name. */
+/** Summarizes a provider or module with `cached` cached versions. Continues a sentence that starts with its name. */
 export function summarizeAddress(
   { listing, isStale, facts }: ExplainedList,
   cached: number,
   isSealed: boolean,
 ): string {
-  const has = cached === 0 ? 'no version is cached' : `${countedAre(cached, 'version')} cached`
+  const has = cached === 0 ? 'no version is cached' : `${formatCountWithVerb(cached, 'version')} cached`
   if (isSealed) {
     return cached === 0 ? 'is not available: it is not cached, and this mirror is sealed' : `is served: ${has}`
   }
@@ -33,8 +33,8 @@ export function summarizeAddress(
 
 /** Summarizes one version, the most serious problem first. Continues a sentence that begins with its name. */
 export function summarizeVersion({ list, cached, known, facts }: ExplainedVersion, isSealed: boolean): string {
-  const isRefused = ({ verdict }: Fact): boolean => verdict === 'refused'
-  const refused = facts.find(isRefused)
+  const isRejected = ({ verdict }: Fact): boolean => verdict === 'refused'
+  const rejected = facts.find(isRejected)
   if (facts.some(({ verdict }) => verdict === 'damaged')) {
     return `is recorded, but one of its files is missing or damaged; ${describeRepair(isSealed)}`
   }
@@ -46,10 +46,10 @@ export function summarizeVersion({ list, cached, known, facts }: ExplainedVersio
   if (facts.some(({ verdict }) => verdict === 'changed')) {
     return 'is served as it was first installed; its origin now offers different content, which is rejected until an operator accepts it'
   }
-  if (refused !== undefined) {
+  if (rejected !== undefined) {
     return known === 0
-      ? `is rejected (${refused.code ?? 'policy'}): ${refused.text.replace(/\.$/, '')}`
-      : `is served, but ${facts.filter(isRefused).length} of its platforms or archives are rejected (${refused.code})`
+      ? `is rejected (${rejected.code ?? 'policy'}): ${rejected.text.replace(/\.$/, '')}`
+      : `is served, but ${facts.filter(isRejected).length} of its platforms or archives are rejected (${rejected.code})`
   }
   if (list.listing === 'notListed') {
     return cached === 0
@@ -70,7 +70,7 @@ function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): s
   if (known === 0)
     return isListed ? 'is listed, but no client has requested it yet' : 'is unknown: no client has requested it'
   if (cached === 0) return 'is known, but not cached: its archives are fetched when clients request them'
-  return `is ${isListed ? 'listed and ' : ''}served; ${countedAre(cached, 'archive')} cached`
+  return `is ${isListed ? 'listed and ' : ''}served; ${formatCountWithVerb(cached, 'archive')} cached`
 }
 
 /** If nothing is cached, clients depend on the origin, so a failed download counts as an outage too. */
@@ -83,6 +83,6 @@ function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
   )
 }
 
-function countedAre(count: number, noun: string): string {
+function formatCountWithVerb(count: number, noun: string): string {
   return `${pluralize(count, noun)} ${count === 1 ? 'is' : 'are'}`
 }

@@ -3,12 +3,12 @@ import type { MirrorError } from '../../../base/errors.ts'
 
 type Topic = Pick<Fact, 'about' | 'part'>
 
-/** The topic of a fact about one of several parts, such as the archive for `linux_amd64`. */
+/** The topic of a finding about one of several parts, such as the archive for `linux_amd64`. */
 export function aboutPart(kind: 'platform' | 'archive' | 'tag', name: string): Topic {
   return { about: `${kind} ${name}`, part: { kind, name } }
 }
 
-/** The fact that an error states. `at` is in milliseconds since 1970. */
+/** `at` is in milliseconds since 1970. */
 export function factOf(topic: Topic, error: MirrorError, at?: number): Fact {
   const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
   return {
@@ -32,7 +32,7 @@ function verdictOf(error: MirrorError): Fact['verdict'] {
   return 'refused'
 }
 
-/** For people: `3 minutes ago`. A time in the future counts as now. */
+/** Such as `3 minutes ago`. A time in the future counts as now. */
 export function ago(at: number, now: number): string {
   const seconds = Math.max(0, Math.round((now - at) / 1_000))
   if (seconds === 1) return '1 second ago'
@@ -42,7 +42,7 @@ export function ago(at: number, now: number): string {
   return `${Math.round(seconds / 86_400)} days ago`
 }
 
-/** The fact that an archive is not cached, and what happens when a client requests it. */
+/** Reports that an archive is not cached, and what happens when a client requests it. */
 export function notCachedFact(topic: Topic, isSealed: boolean): Fact {
   const then = isSealed
     ? 'clients cannot install it. Import it, or warm it while online'
@@ -50,7 +50,7 @@ export function notCachedFact(topic: Topic, isSealed: boolean): Fact {
   return { ...topic, verdict: 'missing', text: `Not cached: ${then}.` }
 }
 
-/** What replaces a damaged or lost file. */
+/** Says how a damaged or lost file is replaced. */
 export function describeRepair(isSealed: boolean): string {
   return isSealed
     ? 'import it again, because a sealed mirror fetches nothing'
@@ -59,7 +59,7 @@ export function describeRepair(isSealed: boolean): string {
 
 const MAX_NAMED_VERSIONS = 10
 
-/** Names the newest of ascending versions, and counts the others. */
+/** Lists the newest versions, and counts the rest. `versions` must be in ascending order. */
 export function nameVersions(versions: readonly string[]): string {
   const older = versions.length - MAX_NAMED_VERSIONS
   return `${versions.slice(-MAX_NAMED_VERSIONS).join(', ')}${older > 0 ? ` and ${older} older` : ''}`

@@ -9,7 +9,7 @@ export interface PurgeParts {
   readonly removal: Pick<ItemRemoval, 'removeVersion'>
 }
 
-/** Removes cached items when an operator says so. Pinned items stay. */
+/** Removes cached items at an operator's request. Pinned items stay. */
 export class Purge {
   readonly #parts: PurgeParts
 
@@ -18,15 +18,15 @@ export class Purge {
   }
 
   /**
-   * Removes packages or modules. When a client requests them again, they are fetched again, and must be the same. With
-   * `forget`, the evidence of each version without pinned items is removed too, so that its files may change; for a whole
-   * provider without pinned items, also the record that it was signed.
-   * @throws MirrorError `ITEM_NOT_FOUND` if nothing in the scope is cached or could be forgotten; `REQUEST_INVALID` for
-   *   `forget` with a platform; `STORAGE_*`: what was removed until then stays removed
+   * Removes packages or modules. They are fetched again on the next request, and must then be unchanged. `forget` also
+   * removes the checksums and signatures of each version without pinned items, so that its files may change. For a
+   * whole provider without pinned items, it also removes the record that the provider was signed.
+   * @throws MirrorError `ITEM_NOT_FOUND` if nothing in the scope is cached or could be forgotten, `REQUEST_INVALID` for
+   *   `forget` with a platform, or `STORAGE_*`, which does not undo earlier removals
    */
   async purge(scope: ItemScope, { forget }: { forget: boolean }): Promise<PurgeResult> {
     const { kinds, removal } = this.#parts
-    if (forget && scope.platform !== undefined) throw forgetsVersions()
+    if (forget && scope.platform !== undefined) throw cannotForgetPlatformError()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }
     const address = forAddress(kinds, scope)
     let hasForgotten = false
@@ -45,7 +45,7 @@ export class Purge {
   }
 }
 
-function forgetsVersions(): MirrorError<'REQUEST_INVALID'> {
+function cannotForgetPlatformError(): MirrorError<'REQUEST_INVALID'> {
   const problem = 'checksums and signatures belong to a whole version: forget a version or a provider, not a platform'
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

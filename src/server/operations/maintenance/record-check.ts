@@ -4,17 +4,15 @@ import { parseSha256, type Sha256 } from '../../../terraform/protocol/package-ha
 import type { RecordSchemas } from '../../cache/inventory/item-records.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 
-/** A record that is of no use. */
 export interface RecordTrouble {
   readonly key: RecordKey
   readonly problem: 'unreadable' | 'needless'
-  /** What it belongs to, if that can be fetched again. */
+  /** The item that the record belongs to, if that item can be fetched again. */
   readonly use?: ItemVersion | undefined
 }
 
 /**
- * Reads every record. Yields those that are unreadable, and those that were computed from an archive that is not cached any
- * more (see `isCached`).
+ * Reads every record, and yields those that are unreadable or derived from an archive that is no longer cached.
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function* checkRecords(
@@ -24,13 +22,13 @@ export async function* checkRecords(
   const isReadable = async (key: RecordKey, schema: z.ZodType) => schema.safeParse(await records.get(key)).success
   for (const kind of itemRecords) {
     for (const [pattern, schema] of Object.entries(kind.schemas)) {
-      for await (const key of matching(records, [], pattern.split('/'))) {
+      for await (const key of listMatchingKeys(records, [], pattern.split('/'))) {
         if (!(await isReadable(key, schema))) yield { key, problem: 'unreadable', use: kind.ownerOf(key) }
       }
     }
   }
   for (const [directory, schema] of itemRecords.flatMap(({ derivedSchemas }) => Object.entries(derivedSchemas))) {
-    for await (const key of matching(records, [], [directory, '*'])) {
+    for await (const key of listMatchingKeys(records, [], [directory, '*'])) {
       const digest = parseSha256(key[1] ?? '')
       if (digest === undefined || !isCached(digest)) yield { key, problem: 'needless' }
       else if (!(await isReadable(key, schema))) yield { key, problem: 'unreadable' }
@@ -38,7 +36,7 @@ export async function* checkRecords(
   }
 }
 
-async function* matching(
+async function* listMatchingKeys(
   records: RecordStore,
   prefix: RecordKey,
   [first, ...rest]: readonly string[],
@@ -49,6 +47,6 @@ async function* matching(
   }
   const names = await records.children(prefix)
   for (const name of first === '*' ? names : names.filter((each) => each === first)) {
-    yield* matching(records, [...prefix, name], rest)
+    yield* listMatchingKeys(records, [...prefix, name], rest)
   }
 }

@@ -21,7 +21,7 @@ export interface RefreshParts {
   readonly defaultHost: Hostname
 }
 
-/** Queries origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
+/** Queries origins again, however fresh the cache is. This is the only way to replace republished files. */
 export class Refresh {
   readonly #parts: RefreshParts
 
@@ -30,19 +30,19 @@ export class Refresh {
   }
 
   /**
-   * Fetches a list, or every document of one version. Rejected archives of the provider, or of that version, may then be
-   * downloaded again. Files that changed since they were first installed are replaced only with `accept`, and only if the new
-   * ones are authentic.
-   * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file: then nothing was replaced;
-   *   `REQUEST_INVALID` if this mirror is sealed; `INVALID_ADDRESS`, `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`,
-   *   `ITEM_NOT_FOUND` for a module version that is not cached, verification codes, `UPSTREAM_*`, `STORAGE_*`
+   * Fetches a version list, or all metadata of one version. Rejected archives of the provider or version may then be
+   * downloaded again. Files that changed since their first install are replaced only with `accept`, and only if the new
+   * files are authentic.
+   * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file (nothing is replaced),
+   *   `REQUEST_INVALID` if the mirror is sealed, `ITEM_NOT_FOUND` for an uncached module version, `INVALID_ADDRESS`,
+   *   `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`, verification codes, `UPSTREAM_*`, `STORAGE_*`
    */
   async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
     const { kinds, sources, view, defaultHost } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
     const version = request.version === undefined ? undefined : assertItemVersion(item.kind, request.version)
     assertServed(view, item)
-    if (sources.isSealed(item.address.hostname)) throw sealed()
+    if (sources.isSealed(item.address.hostname)) throw sealedMirrorError()
     const address = formatItemAddress(item)
     const operations = forAddress(kinds, item)
     const fetchList = () => operations.fetchList(ownCall())
@@ -59,7 +59,7 @@ export class Refresh {
   }
 }
 
-function sealed(): MirrorError<'REQUEST_INVALID'> {
+function sealedMirrorError(): MirrorError<'REQUEST_INVALID'> {
   const problem = 'this mirror is sealed: it contacts no origin, so there is nothing to refresh'
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

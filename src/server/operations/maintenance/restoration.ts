@@ -13,7 +13,6 @@ export interface RestorationParts {
   readonly removal: Pick<ItemRemoval, 'remove'>
 }
 
-/** What became of a lost file. */
 export type Restored =
   | { readonly restored: true }
   /** `isGone`: the origin does not have these bytes any more, so the item was removed. */
@@ -28,9 +27,9 @@ export class Restoration {
   }
 
   /**
-   * Fetches a file again. If the origin cannot be reached, the record stays, because there may be another copy of the file
-   * somewhere. If the origin does not have the file any more, or has another one, the item is removed.
-   * @throws MirrorError `STORAGE_*`; the reason of `signal`
+   * Fetches a file again. If the origin is unreachable, the record stays, because a copy of the file may exist
+   * elsewhere. If the origin has removed or changed the file, the item is removed.
+   * @throws MirrorError `STORAGE_*`, or the reason of `signal`
    */
   async restore({ digest, use }: CachedFile, signal: AbortSignal): Promise<Restored> {
     const { sources, blobs, removal } = this.#parts
@@ -50,7 +49,10 @@ export class Restoration {
     return { restored: false, isGone: false, reason: 'the origin has a different file now' }
   }
 
-  /** Fetches the files of an item, or the evidence of a version. @throws MirrorError as `Archives.open`, `ModuleArchives.get` */
+  /**
+   * Fetches an item's files, or a version's checksums and signatures.
+   * @throws the same errors as `ArchiveCache.open`, or as fetching a module archive
+   */
   async fetch(id: ItemVersion, leaving: AbortSignal): Promise<void> {
     await forAddress(this.#parts.kinds, id).restore(id, leaving)
   }

@@ -5,8 +5,8 @@ import type { RecordStore } from '../../store/record-store.ts'
 
 /** Clocks jump and machines sleep, so the time is checked at least this often. */
 const MAX_WAIT_MS = 3_600_000
-/** No verification begins earlier after a start, which has enough to do, even if one is overdue. */
-const AFTER_START_MS = 600_000
+/** The minimum delay after startup, which is a busy time, even if a verification is overdue. */
+const STARTUP_DELAY_MS = 600_000
 
 const Schedule = z.object({ format: z.literal(1), lastAt: z.iso.datetime() })
 
@@ -23,8 +23,8 @@ export interface VerifyScheduleParts {
 }
 
 /**
- * Starts a verification of everything at regular intervals, counted from the last one, or in a new directory from the first start.
- * Restarts do not change the schedule.
+ * Starts a full verification at regular intervals, counted from the last one or, in a new directory, from the first
+ * startup. Restarts do not change the schedule.
  */
 export class VerifySchedule {
   readonly #parts: VerifyScheduleParts
@@ -42,10 +42,10 @@ export class VerifySchedule {
       // The clock may be set back meanwhile.
       startedAt = Math.min(startedAt, now())
       try {
-        waitMs = Math.min(MAX_WAIT_MS, Math.max(await this.#dueInMs(), startedAt + AFTER_START_MS - now()))
+        waitMs = Math.min(MAX_WAIT_MS, Math.max(await this.#dueInMs(), startedAt + STARTUP_DELAY_MS - now()))
         if (waitMs <= 0) {
           await this.#parts.begin()
-          await this.#remember()
+          await this.#saveLastRunTime()
           continue
         }
       } catch (error) {
@@ -60,12 +60,12 @@ export class VerifySchedule {
     const lastAt = Schedule.safeParse(await records.get(['verify-schedule'])).data?.lastAt
     const sinceMs = lastAt === undefined ? Number.NEGATIVE_INFINITY : now() - Date.parse(lastAt)
     if (sinceMs >= 0) return every - sinceMs
-    // There was no verification yet, or the clock was set back. That must not delay the next one until the old time is reached.
-    await this.#remember()
+    // No verification has run yet, or the clock was set back. Count from now, so as not to wait for the old time.
+    await this.#saveLastRunTime()
     return every
   }
 
-  async #remember(): Promise<void> {
+  async #saveLastRunTime(): Promise<void> {
     const lastAt = new Date(this.#parts.now()).toISOString()
     await this.#parts.records.put(['verify-schedule'], { format: 1, lastAt })
   }

@@ -21,16 +21,16 @@ import { HashingPace } from './hashing-pace.ts'
 import { checkRecords, type RecordTrouble } from './record-check.ts'
 import type { Restoration } from './restoration.ts'
 
-/** The extra items of a full verification. Scripts and job journals identify them by these names, so they must not change. */
+/** The extra items of a full verification. Scripts and job journals use these names, so they must not change. */
 const ORPHANS = 'files that no record names'
 const RECORDS = 'records'
-/** A younger file without a record may be about to get one, or an operator may be copying files. */
+/** A newer file without a record may be about to get one, or an operator may be copying files. */
 const ORPHAN_AGE_MS = 3_600_000
 /** A job has at most 100,000 items. If there are more versions than this, they are grouped by provider and module. */
 const MAX_GROUPS = 50_000
 /** After this many files or records, other work may use the disk. */
-const CHECKS_AT_ONCE = 100
-const REST_MS = 20
+const CHECKS_PER_BATCH = 100
+const BATCH_PAUSE_MS = 20
 
 export const VerifyRequest = z.object({
   /** Only items whose name begins with this. If empty, everything is verified, including records and orphans. */
@@ -70,7 +70,7 @@ export interface VerifyParts {
 }
 
 /** A problem of a file or record, and whether it was repaired. */
-interface Trouble {
+interface Defect {
   readonly item: string
   readonly isRepaired: boolean
   readonly text: string
@@ -87,9 +87,9 @@ interface Run {
 }
 
 /**
- * Hashes all cached files again, at a rate that clients do not notice. Damaged files are moved to the quarantine. Damaged and
- * missing files are fetched again, if that is wanted and possible. A verification of everything also finds files without a
- * record, and records that are unreadable or not needed.
+ * Rehashes all cached files, at a rate that clients do not notice. Damaged files are quarantined. With `repair`,
+ * damaged and missing files are fetched again if possible. A full verification also finds files without a record, and
+ * unreadable or unneeded records.
  */
 export class Verify implements JobKind<VerifyRequest> {
   readonly kind = 'verify'
@@ -118,13 +118,13 @@ export class Verify implements JobKind<VerifyRequest> {
     const sizes = this.#sizes()
     job.add([...groups].map(([item, versions]) => ({ item, totalBytes: sum(versions, ({ name }) => sizes.get(name)) })))
     if (prefix === '') job.add([{ item: RECORDS }, { item: ORPHANS }])
-    const open = [...groups].filter(([item]) => !job.settled.has(item))
-    await job.each(open, ([item, versions]) => this.#versions(item, versions, run))
-    await this.#repositories(prefix, run)
+    const pending = [...groups].filter(([item]) => !job.settled.has(item))
+    await job.each(pending, ([item, versions]) => this.#verifyVersions(item, versions, run))
+    await this.#verifyRepositories(prefix, run)
     if (prefix !== '') return
-    if (!job.settled.has(RECORDS)) await this.#records(run)
+    if (!job.settled.has(RECORDS)) await this.#verifyRecords(run)
     if (repair) await this.#parts.fleet?.maintain(job.signal)
-    const orphans = job.settled.has(ORPHANS) ? 0 : await this.#orphans(run)
+    const orphans = job.settled.has(ORPHANS) ? 0 : await this.#sweepOrphans(run)
     observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
   }
 
@@ -147,26 +147,26 @@ export class Verify implements JobKind<VerifyRequest> {
     return sizes
   }
 
-  async #versions(item: string, versions: readonly FileGroup[], run: Run): Promise<void> {
-    const troubles: Trouble[] = []
+  async #verifyVersions(item: string, versions: readonly FileGroup[], run: Run): Promise<void> {
+    const defects: Defect[] = []
     let bytes = 0
     for (const group of versions) {
       for (const file of await group.files()) {
-        const trouble = await this.#file(file, group, run, (count) => {
+        const defect = await this.#verifyFile(file, group, run, (count) => {
           bytes += count
           run.job.progress(item, bytes)
         })
-        if (trouble !== undefined) troubles.push(trouble)
-        else if (run.repair) troubles.push(...(await this.#publish(file, run)))
+        if (defect !== undefined) defects.push(defect)
+        else if (run.repair) defects.push(...(await this.#publish(file, run)))
       }
     }
-    for (const trouble of troubles.filter((each) => each.item !== item)) {
-      run.job.settle(trouble.item, resultOf([trouble]))
+    for (const defect of defects.filter((each) => each.item !== item)) {
+      run.job.settle(defect.item, toItemResult([defect]))
     }
-    run.job.settle(item, { ...resultOf(troubles), bytes })
+    run.job.settle(item, { ...toItemResult(defects), bytes })
   }
 
-  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<Trouble[]> {
+  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<Defect[]> {
     const { fleet } = this.#parts
     if (fleet === undefined || use.kind !== 'item' || !isRequired) return []
     try {
@@ -179,12 +179,12 @@ export class Verify implements JobKind<VerifyRequest> {
   }
 
   /** Undefined if the file is intact. */
-  async #file(
+  async #verifyFile(
     file: CachedFile,
     group: FileGroup,
     run: Run,
     onBytes: (count: number) => void,
-  ): Promise<Trouble | undefined> {
+  ): Promise<Defect | undefined> {
     const { checked, observer, log } = this.#parts
     const { digest, use, isRequired } = file
     const { pace, intact, job, repair } = run
@@ -201,7 +201,7 @@ export class Verify implements JobKind<VerifyRequest> {
         observer?.scrubbed({ bytes: found.size, result: 'good' })
         return undefined
       }
-      if (found.verdict === 'missing' && !(isRequired && (await isStillNamed(file, group)))) return undefined
+      if (found.verdict === 'missing' && !(isRequired && (await isStillReferenced(file, group)))) return undefined
       const damaged = found.verdict === 'damaged'
       if (!damaged) run.dangling += 1
       observer?.scrubbed({ bytes: damaged ? found.size : 0, result: found.verdict })
@@ -224,31 +224,35 @@ export class Verify implements JobKind<VerifyRequest> {
     }
   }
 
-  async #repositories(prefix: string, { repair, pace, job }: Run): Promise<void> {
+  async #verifyRepositories(prefix: string, { repair, pace, job }: Run): Promise<void> {
     const { repositories, observer } = this.#parts
     if (repositories === undefined) return
-    const open = (await repositories.all(prefix)).filter(({ name }) => !job.settled.has(name))
-    job.add(open.map(({ name, bytes }) => ({ item: name, totalBytes: bytes })))
+    const pending = (await repositories.all(prefix)).filter(({ name }) => !job.settled.has(name))
+    job.add(pending.map(({ name, bytes }) => ({ item: name, totalBytes: bytes })))
     const options = { repair, observer, signal: job.signal, onBytes: (count: number) => pace.after(count) }
-    await job.each(open, async (copy) => job.settle(copy.name, await repositories.verify(copy, options)))
+    await job.each(pending, async (copy) => job.settle(copy.name, await repositories.verify(copy, options)))
   }
 
-  async #records({ repair, job }: Run): Promise<void> {
+  async #verifyRecords({ repair, job }: Run): Promise<void> {
     const { inventory, holds } = this.#parts
-    const troubles: Trouble[] = []
+    const defects: Defect[] = []
     const isCached = (digest: Sha256): boolean => inventory.needs(digest) || holds.isHeld(digest)
     let checks = 0
-    for await (const trouble of checkRecords(this.#parts, isCached)) {
-      if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
+    for await (const defect of checkRecords(this.#parts, isCached)) {
+      if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
       job.signal.throwIfAborted()
-      troubles.push(await this.#record(trouble, repair, job.signal))
+      defects.push(await this.#handleUnusableRecord(defect, repair, job.signal))
     }
-    for (const trouble of troubles.filter(({ isRepaired }) => !isRepaired))
-      job.settle(trouble.item, resultOf([trouble]))
-    job.settle(RECORDS, resultOf(troubles))
+    for (const defect of defects.filter(({ isRepaired }) => !isRepaired))
+      job.settle(defect.item, toItemResult([defect]))
+    job.settle(RECORDS, toItemResult(defects))
   }
 
-  async #record({ key, problem, use }: RecordTrouble, repair: boolean, signal: AbortSignal): Promise<Trouble> {
+  async #handleUnusableRecord(
+    { key, problem, use }: RecordTrouble,
+    repair: boolean,
+    signal: AbortSignal,
+  ): Promise<Defect> {
     const { records, restoration, log } = this.#parts
     const item = `record ${key.join('/')}`
     if (problem === 'needless') {
@@ -269,13 +273,13 @@ export class Verify implements JobKind<VerifyRequest> {
   }
 
   /** Finds files without a record, and deletes them with `repair`. Returns how many there were. */
-  async #orphans({ repair, job }: Run): Promise<number> {
+  async #sweepOrphans({ repair, job }: Run): Promise<number> {
     const { inventory, holds, blobs, now } = this.#parts
-    // Only the comparison shows which evidence is outdated.
+    // Only reconciliation shows which verification files are outdated.
     await inventory.reconcile(job.signal)
     let [files, bytes, checks] = [0, 0, 0]
     for await (const { digest: name, size, modifiedAt } of blobs.list()) {
-      if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
+      if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
       job.signal.throwIfAborted()
       const digest = assertSha256(name)
       if (holds.isUsed(digest)) continue
@@ -291,13 +295,13 @@ export class Verify implements JobKind<VerifyRequest> {
 }
 
 /** False if the file was removed or replaced in the meantime. */
-async function isStillNamed({ digest }: CachedFile, group: FileGroup): Promise<boolean> {
+async function isStillReferenced({ digest }: CachedFile, group: FileGroup): Promise<boolean> {
   return (await group.files()).some((file) => file.digest === digest && file.isRequired)
 }
 
 /** One sentence for all problems. Those that could not be repaired come first. */
-function resultOf(troubles: readonly Trouble[]): JobResult {
-  const [first, ...more] = troubles.toSorted((a, b) => Number(a.isRepaired) - Number(b.isRepaired))
+function toItemResult(defects: readonly Defect[]): JobResult {
+  const [first, ...more] = defects.toSorted((a, b) => Number(a.isRepaired) - Number(b.isRepaired))
   if (first === undefined) return { outcome: 'done' }
   const reason = more.length === 0 ? first.text : `${first.text} (and ${more.length} more)`
   return {

@@ -9,20 +9,20 @@ import type { Fetched, PrefetchSource } from './prefetch.ts'
 import type { ListedVersion } from './watch-list.ts'
 
 /** No client waits, so a slow origin gets more time than clients give it. */
-const DOCUMENT_MS = 120_000
+const METADATA_TIMEOUT_MS = 120_000
 
-type JudgingView = View & { readonly filter?: PolicyFilter }
+type PolicyView = View & { readonly filter?: PolicyFilter }
 
 export interface AllowedSourceParts {
   /** The views that callers can have now. */
-  readonly views: () => readonly JudgingView[]
+  readonly views: () => readonly PolicyView[]
   readonly kinds: Kinds
   /** Undefined without other replicas. */
   readonly fleet: { isPurged(id: ItemVersion): Promise<boolean> } | undefined
   readonly shutdown: AbortSignal
 }
 
-/** Gets from the origins what at least one caller may install, now or when it has reached its minimum age. */
+/** Fetches only versions that at least one caller may install, now or once they reach their minimum age. */
 export class AllowedSource implements PrefetchSource {
   readonly #parts: AllowedSourceParts
 
@@ -33,14 +33,14 @@ export class AllowedSource implements PrefetchSource {
   async versions(item: ItemAddress): Promise<readonly ListedVersion[]> {
     const { kinds, shutdown } = this.#parts
     if (this.#viewsOf(item).length === 0) return []
-    const { versions } = await forAddress(kinds, item).fetchList(originCall(shutdown, DOCUMENT_MS))
+    const { versions } = await forAddress(kinds, item).fetchList(originCall(shutdown, METADATA_TIMEOUT_MS))
     return await this.#allowed(item, versions)
   }
 
   async approve(id: ItemVersion): Promise<boolean> {
     const { kinds, fleet, shutdown } = this.#parts
     if (await fleet?.isPurged(id)) return false
-    await forAddress(kinds, id).preparePrefetch?.(id, originCall(shutdown, DOCUMENT_MS))
+    await forAddress(kinds, id).preparePrefetch?.(id, originCall(shutdown, METADATA_TIMEOUT_MS))
     return (await this.#allowed(id, [id])).length > 0
   }
 
@@ -54,15 +54,19 @@ export class AllowedSource implements PrefetchSource {
     listed: readonly { version: Version; platforms?: ListedVersion['platforms'] }[],
   ): Promise<ListedVersion[]> {
     const versions = listed.map(({ version }) => version)
-    const verdicts = await Promise.all(this.#viewsOf(item).map(({ filter }) => filter?.judgeVersions(item, versions)))
+    const violationsByView = await Promise.all(
+      this.#viewsOf(item).map(({ filter }) => filter?.judgeVersions(item, versions)),
+    )
     return listed.flatMap(({ version, platforms = [] }) => {
-      const allObject = (counts: (objection: Objection) => boolean): boolean =>
-        verdicts.every((objections) => objections?.get(version)?.some(counts))
-      return allObject(forbids) ? [] : { version, platforms, isWaiting: allObject(({ enforced }) => enforced) }
+      const violatesAllViews = (counts: (violation: Objection) => boolean): boolean =>
+        violationsByView.every((violations) => violations?.get(version)?.some(counts))
+      return violatesAllViews(forbids)
+        ? []
+        : { version, platforms, isWaiting: violatesAllViews(({ enforced }) => enforced) }
     })
   }
 
-  #viewsOf(item: ItemAddress): JudgingView[] {
+  #viewsOf(item: ItemAddress): PolicyView[] {
     const views = this.#parts.views().filter(({ allowsOrigin }) => allowsOrigin(item.address.hostname))
     return views.filter(({ filter }) => !filter?.judgeAddress(item).some(forbids))
   }

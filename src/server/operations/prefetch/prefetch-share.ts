@@ -28,14 +28,14 @@ export class PrefetchShare {
     this.#parts = parts
   }
 
-  /** Negative if the share is exceeded. */
+  /** Negative if the quota is exceeded. */
   get freeBytes(): number {
     return this.#parts.maxBytes - this.#parts.prefetched.figures().unusedBytes
   }
 
   /**
-   * Evicts items until `bytes` for `id` fit: old ones, and those that it supersedes unless they are `wanted`. If that would not
-   * be enough, it evicts nothing and returns false.
+   * Makes room for `bytes` by evicting old items, and items that `id` supersedes unless they are `wanted`. If that
+   * would not be enough, evicts nothing and returns false.
    */
   async makeRoom(id: ItemVersion, bytes: number, wanted: { has(name: string): boolean }): Promise<boolean> {
     const { prefetched, pins, usedWithinMs, now } = this.#parts
@@ -54,7 +54,7 @@ export class PrefetchShare {
     return this.freeBytes >= bytes
   }
 
-  /** Evicts the newest items for as long as the share is exceeded. */
+  /** Evicts the newest items while the quota is exceeded. */
   async trim(): Promise<void> {
     for (const item of this.#parts.prefetched.unused().reverse()) {
       if (this.freeBytes >= 0) return

@@ -18,12 +18,12 @@ import type { PrefetchShare } from './prefetch-share.ts'
 import type { PrefetchedItems } from './prefetched-items.ts'
 import { type ListedVersion, likelyUpgrades, type UsedItem, type Watched, watchList } from './watch-list.ts'
 
-/** A start has enough to do. */
-const AFTER_START_MS = 60_000
+/** Startup is busy enough without prefetching. */
+const STARTUP_DELAY_MS = 60_000
 /** How long each step waits for the fetches of clients. A mirror that is always busy still prefetches. */
-const GIVE_WAY_MS = 60_000
+const MAX_YIELD_MS = 60_000
 
-/** How a fetch ended. Only `miss` means that no one else was faster. `bytes` is the least that the archive has. */
+/** Only `miss` means that the prefetch itself downloaded the item. `bytes` is a lower bound of the archive's size. */
 export type Fetched = { readonly outcome: CacheOutcome } | { readonly outcome: 'too large'; readonly bytes: number }
 
 /** The origins, as far as policies allow them. All methods throw what a client would get. */
@@ -32,7 +32,7 @@ export interface PrefetchSource {
   versions(item: ItemAddress): Promise<readonly ListedVersion[]>
   /** Verifies the release of an item. False if a policy forbids it after all, or if the fleet has purged it. */
   approve(id: ItemVersion): Promise<boolean>
-  /** Verifies and caches an item. Gives up on a package of more than `maxBytes`; the size of a module shows only afterwards. */
+  /** Verifies and caches an item. Aborts a package over `maxBytes`. A module's size is known only afterward. */
   fetch(id: ItemVersion, maxBytes: number): Promise<Fetched>
 }
 
@@ -50,7 +50,7 @@ export interface PrefetchParts {
   readonly log: Log
 }
 
-/** Fetches new versions of what clients use before they request them: one at a time, and after the fetches of clients. */
+/** Fetches new versions of items in use before clients request them, one at a time. Client fetches go first. */
 export class Prefetch {
   readonly #parts: PrefetchParts
   /** The bytes of archives that turned out larger than expected. */
@@ -64,7 +64,7 @@ export class Prefetch {
   async run(): Promise<void> {
     const { prefetched, everyMs, shutdown } = this.#parts
     await using _removals = prefetched.watchRemovals()
-    for (let waitMs = Math.min(everyMs, AFTER_START_MS); !shutdown.aborted; waitMs = everyMs) {
+    for (let waitMs = Math.min(everyMs, STARTUP_DELAY_MS); !shutdown.aborted; waitMs = everyMs) {
       await delay(waitMs, undefined, { signal: shutdown, ref: false }).catch(() => undefined)
       await this.#step({}, () => this.#checkAll())
     }
@@ -110,14 +110,14 @@ export class Prefetch {
       if (!(await share.makeRoom(id, this.#sizes.get(name) ?? estimatedBytes, wanted))) break
       using _running = await prefetched.begin(name)
       const fetched = await source.fetch(id, share.freeBytes)
-      if (fetched.outcome === 'miss') await this.#keep(id, wanted)
+      if (fetched.outcome === 'miss') await this.#recordPrefetched(id, wanted)
       if (fetched.outcome !== 'too large') return
       this.#sizes.set(name, fetched.bytes)
     }
     log.info({ item: name }, 'no room to prefetch; a larger prefetch.maxPercent would allow it')
   }
 
-  async #keep(id: ItemVersion, wanted: ReadonlyMap<string, unknown>): Promise<void> {
+  async #recordPrefetched(id: ItemVersion, wanted: ReadonlyMap<string, unknown>): Promise<void> {
     const { inventory, share, prefetched, log } = this.#parts
     const item = inventory.get(formatItemName(id))
     if (item === undefined) return
@@ -126,11 +126,11 @@ export class Prefetch {
     else await share.trim()
   }
 
-  /** Gives way to clients first. A failure ends only this step. */
+  /** Yields to client fetches first. A failure ends only this step. */
   async #step(about: { item?: string }, work: () => Promise<void>): Promise<void> {
     const { clientWork, shutdown, log } = this.#parts
     try {
-      await clientWork.giveWay({ maxMs: GIVE_WAY_MS, signal: shutdown })
+      await clientWork.giveWay({ maxMs: MAX_YIELD_MS, signal: shutdown })
       await work()
     } catch (error) {
       if (shutdown.aborted) return

@@ -25,10 +25,10 @@ export interface PrefetchedItemsParts {
   readonly now: () => number
 }
 
-/** Remembers what was prefetched and what was removed, and notices when clients use a prefetched item. */
+/** Records what was prefetched and removed, and detects when clients use a prefetched item. */
 export class PrefetchedItems {
   readonly #parts: PrefetchedItemsParts
-  /** The `cachedAt` of each, the oldest first. It tells a prefetched copy from one that a client fetched after an eviction. */
+  /** Each item's `cachedAt`, oldest first. It distinguishes a prefetched copy from one refetched after an eviction. */
   readonly #unused: Map<string, number>
   /** When items were purged or evicted, prefetched or not, the oldest first. */
   readonly #removed: Map<string, number>
@@ -68,7 +68,7 @@ export class PrefetchedItems {
   /** Notices purges and evictions, until the caller disposes of the result. */
   watchRemovals(): AsyncDisposable {
     const { forgetListeners } = this.#parts.usage
-    const listener = (name: string): void => this.#noticeRemoval(name)
+    const listener = (name: string): void => this.#recordRemoval(name)
     forgetListeners.add(listener)
     return {
       [Symbol.asyncDispose]: async () => {
@@ -78,7 +78,10 @@ export class PrefetchedItems {
     }
   }
 
-  /** Records that an item is being fetched, until the caller disposes of the result. @throws as `save` */
+  /**
+   * Records that an item is being fetched, until the caller disposes of the result.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async begin(name: string): Promise<Disposable> {
     this.#running = name
     await this.save()
@@ -89,7 +92,10 @@ export class PrefetchedItems {
     }
   }
 
-  /** Counts an item that was just fetched. @throws as `save` */
+  /**
+   * Counts an item that was just fetched.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async add(item: CachedItem): Promise<void> {
     this.#count(item)
     await this.save()
@@ -97,7 +103,7 @@ export class PrefetchedItems {
 
   /** The prefetched items that are cached and still wait for their first client, the oldest first. */
   unused(): CachedItem[] {
-    this.#noticeUses()
+    this.#recordUses()
     return [...this.#unused.keys()].flatMap((name) => this.#findCopy(name) ?? [])
   }
 
@@ -106,7 +112,7 @@ export class PrefetchedItems {
     return { fetched: this.#fetched, used: this.#used, unusedBytes }
   }
 
-  /** Counts a fetch that a crash left uncounted, and forgets what was removed before `time`. The inventory must be complete. */
+  /** Counts a fetch that a crash left uncounted, and forgets removals before `time`. Needs a complete inventory. */
   reconcile(time: number): void {
     const item = this.#running === undefined ? undefined : this.#parts.inventory.get(this.#running)
     if (item !== undefined && item.cachedAt <= this.#loadedAt) this.#count(item)
@@ -125,7 +131,7 @@ export class PrefetchedItems {
 
   async #write(): Promise<void> {
     this.#nextSave = undefined
-    this.#noticeUses()
+    this.#recordUses()
     await this.#parts.records.put(RECORD, {
       format: 1,
       fetched: this.#fetched,
@@ -142,7 +148,7 @@ export class PrefetchedItems {
     this.#fetched++
   }
 
-  #noticeRemoval(name: string): void {
+  #recordRemoval(name: string): void {
     const { usage, now } = this.#parts
     if (this.#unused.delete(name) && usage.of(name).hits > 0) this.#used++
     this.#removed.delete(name)
@@ -153,7 +159,7 @@ export class PrefetchedItems {
     void this.save()
   }
 
-  #noticeUses(): void {
+  #recordUses(): void {
     for (const name of this.#unused.keys()) {
       if (this.#findCopy(name) === undefined || this.#parts.usage.of(name).hits === 0) continue
       this.#unused.delete(name)

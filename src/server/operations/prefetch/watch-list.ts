@@ -10,8 +10,8 @@ import {
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 
-/** Requests get a turn after this many items. */
-const ITEMS_AT_ONCE = 500
+/** Yield to the event loop after this many items. */
+const ITEMS_PER_BATCH = 500
 
 /** A package or module version that clients have downloaded. */
 export interface UsedItem {
@@ -40,7 +40,7 @@ export interface ListedVersion {
 export async function watchList(items: readonly CachedItem[]): Promise<Watched[]> {
   const watched = new Map<string, { item: ItemAddress; newest: Map<string, UsedItem> }>()
   for (const [index, { name, size }] of items.entries()) {
-    if (index % ITEMS_AT_ONCE === 0) await setImmediate()
+    if (index % ITEMS_PER_BATCH === 0) await setImmediate()
     const id = parseItemName(name)
     if (id === undefined) continue
     const { version: _, platform: __, ...item } = id
@@ -53,8 +53,8 @@ export async function watchList(items: readonly CachedItem[]): Promise<Watched[]
 }
 
 /**
- * What users of an item upgrade to: the newest release of its major version, and the newest of all. First come those that they
- * can install today, then those that still wait. No pre-releases.
+ * Returns the newest release of the same major version, and the newest overall. Versions that can be installed today
+ * come before those that wait for their minimum age. Pre-releases are excluded.
  */
 export function likelyUpgrades(used: ItemVersion, listed: readonly ListedVersion[]): ItemVersion[] {
   const newer = listed.filter(
@@ -76,7 +76,6 @@ function hasPlatformOf(id: ItemVersion, { platforms }: ListedVersion): boolean {
   )
 }
 
-/** True if `id` is a newer version of the same series. */
 export function supersedes(id: ItemVersion, other: ItemVersion): boolean {
   return seriesOf(id) === seriesOf(other) && compareVersions(id.version, other.version) > 0
 }

@@ -1,7 +1,10 @@
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 
-/** Runs `read` if the mirror or its fleet has a repository. Contacts no origin. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+/**
+ * Runs `read` if the mirror or its fleet has the repository. Contacts no origin.
+ * @throws MirrorError `STORAGE_*`, `BUCKET_*`
+ */
 export async function ifCached<T>(
   { copies, space, sources, updates, isAllowed }: RepositoryParts,
   address: RepositoryAddress,
@@ -15,7 +18,7 @@ export async function ifCached<T>(
   })
 }
 
-/** The commit that a module source gets for each branch and tag, and for `HEAD`. Empty if the repository is not cached. */
+/** Maps each branch, tag and `HEAD` to the commit that a module source gets. Empty for an uncached repository. */
 export async function readCachedRefs(
   parts: RepositoryParts,
   address: RepositoryAddress,

@@ -13,7 +13,10 @@ const NOT_AT_REPLICA: Fact = {
   text: 'Not cached at this replica: clients get it if the bucket has it.',
 }
 
-/** Explains a repository, or one tag, branch or commit of it. Contacts no origin. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Explains a repository, or one of its tags, branches or commits. Contacts no origin.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export async function explainRepository(
   parts: RepositoryParts,
   address: RepositoryAddress,

@@ -20,7 +20,7 @@ import { verifyRepository } from './repository-verification.ts'
 /** What operators and jobs do with repositories. */
 export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 
-/** The responses of a mirror that serves no git repositories to an operator who requests one. */
+/** The operations of a mirror that serves no git repositories. */
 export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
   list: async () => ({ items: [] }),
   explain: async (address, ref) => explainNotIncluded(address, ref),
@@ -32,7 +32,7 @@ export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'r
 export function createRepositoryOperations(parts: RepositoryParts & { readonly hosts: () => GitHosts }) {
   const { spellings } = parts
   /** Lets a use case take any spelling of a repository. */
-  const anySpelling =
+  const withResolvedAddress =
     <Rest extends unknown[], Result>(
       run: (of: typeof parts, address: RepositoryAddress, ...rest: Rest) => Promise<Result>,
       options?: { isLookup: boolean },
@@ -43,27 +43,27 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     isAllowed: parts.isAllowed,
     hosts: parts.hosts,
     all: (prefix?: string) => parts.space.list(prefix),
-    find: anySpelling(({ space }, address) => space.find(address), { isLookup: true }),
+    find: withResolvedAddress(({ space }, address) => space.find(address), { isLookup: true }),
     releaseTags: (address: RepositoryAddress) => parts.tags.read(address),
     list: listRepositories.bind(undefined, parts),
-    explain: anySpelling(explainRepository, { isLookup: true }),
+    explain: withResolvedAddress(explainRepository, { isLookup: true }),
     refresh: refreshRepository.bind(undefined, parts),
-    purge: anySpelling(purgeRepository),
+    purge: withResolvedAddress(purgeRepository),
     verify: verifyRepository.bind(undefined, parts),
     export: exportRepository.bind(undefined, parts),
-    import: anySpelling(importRepository),
-    warm: anySpelling(warmRepository),
-    findOutage: anySpelling(findOutage, { isLookup: true }),
+    import: withResolvedAddress(importRepository),
+    warm: withResolvedAddress(warmRepository),
+    findOutage: withResolvedAddress(findOutage, { isLookup: true }),
     findExportedRefs: findExportedRefs.bind(undefined, parts),
-    readRefs: anySpelling(readCachedRefs),
-    findCachedCommit: anySpelling(({ copies }, address, ref: string | undefined, signal: AbortSignal) =>
+    readRefs: withResolvedAddress(readCachedRefs),
+    findCachedCommit: withResolvedAddress(({ copies }, address, ref: string | undefined, signal: AbortSignal) =>
       ifCached(parts, address, () => copies.resolve(address, ref, signal)),
     ),
-    diff: anySpelling(({ copies }, address, commits: readonly [string, string], signal: AbortSignal) =>
+    diff: withResolvedAddress(({ copies }, address, commits: readonly [string, string], signal: AbortSignal) =>
       copies.diff(address, commits, signal),
     ),
-    findCommit: anySpelling(findCommit),
-    openFiles: anySpelling(openCommitFiles),
+    findCommit: withResolvedAddress(findCommit),
+    openFiles: withResolvedAddress(openCommitFiles),
   }
 }
 

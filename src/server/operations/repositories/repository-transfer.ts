@@ -16,8 +16,9 @@ export interface ExportedCopy extends NamedCopy {
 }
 
 /**
- * The pinned refs of a copy, without those of other sets whose commits are gone. Verifies the copy only if a commit is missing.
- * @throws MirrorError as `exportRepository`
+ * Returns a copy's pinned refs, except refs of other sets whose commits are gone. Verifies the copy only if a commit is
+ * missing.
+ * @throws the same errors as `exportRepository`
  */
 export async function findExportedRefs(
   parts: RepositoryParts,
@@ -58,9 +59,10 @@ async function restoreCopy(parts: RepositoryParts, copy: ExportedCopy, signal: A
 }
 
 /**
- * Bundles a repository for an export, after fetching it again if it was damaged or evicted. Undefined if it has no commits.
- * The caller disposes of the bundle.
- * @throws MirrorError `STORAGE_*`; `NOT_CACHED` if a commit of the pin set is gone; why it could not be fetched; the reason of the signal
+ * Bundles a repository for an export, and refetches it first if it was damaged or evicted. Returns undefined if it has
+ * no commits. The caller disposes of the bundle.
+ * @throws MirrorError `STORAGE_*`, `NOT_CACHED` if a commit of the pin set is gone, the error from refetching, or the
+ *   signal's reason
  */
 export async function exportRepository(
   parts: RepositoryParts,
@@ -75,8 +77,9 @@ export async function exportRepository(
 }
 
 /**
- * Imports a bundle by the same rules as a response of the origin.
- * @throws MirrorError `RELEASE_CHANGED` if it moves a release tag, after importing the rest; as `RepositoryUpdates.import`
+ * Imports a bundle by the same rules as a fetch from the origin.
+ * @throws MirrorError `RELEASE_CHANGED` if it moves a release tag (the rest is still imported), or the same errors as
+ *   `RepositoryUpdates.import`
  */
 export async function importRepository(
   { updates }: RepositoryParts,

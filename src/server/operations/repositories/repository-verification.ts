@@ -10,7 +10,7 @@ import { describeRepair } from '../maintenance/fact.ts'
 const DAMAGED = 'its files were damaged'
 
 export interface VerificationOptions extends CheckOptions {
-  /** Clones a damaged repository again, if there is an origin or a bucket; copies to the bucket what it lacks. */
+  /** Clones a damaged repository again from the origin or bucket, if any, and uploads what the bucket lacks. */
   readonly repair: boolean
   readonly observer?: ScrubObserver | undefined
 }

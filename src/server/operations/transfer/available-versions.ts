@@ -15,7 +15,7 @@ import { parseWantedVersion } from '../warm/wanted-version.ts'
 
 /** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
 export class AvailableVersions {
-  /** Those of all provider packages. */
+  /** The platforms of all provider packages. */
   readonly platforms = new Set<string>()
   /** The clients whose default registry has any item. */
   readonly clients = new Set<Client>()
@@ -49,7 +49,7 @@ export class AvailableVersions {
     return allowed.filter((version) => satisfies(version, constraint))
   }
 
-  /** The platforms that any of some versions has. */
+  /** The union of these versions' platforms. */
   platformsOf(address: string, versions: readonly Version[]): Set<string> {
     return new Set(versions.flatMap((version) => this.#addresses.get(address)?.get(version) ?? []))
   }

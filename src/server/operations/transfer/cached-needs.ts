@@ -75,7 +75,7 @@ export interface CachedNeedsParts extends Pick<ModuleWalkParts, 'calls'> {
   readonly log: Log
 }
 
-/** Runs the walk of `warm` as a sealed mirror would: it chooses among the available versions, and updates no repository. */
+/** Walks modules like `warm` on a sealed mirror: it picks among the available versions, and updates no repository. */
 export class CachedNeeds {
   readonly #parts: CachedNeedsParts
   readonly #available: AvailableVersions
@@ -96,7 +96,10 @@ export class CachedNeeds {
     return (record && (await this.#open(record)))?.directories ?? []
   }
 
-  /** The directories whose configuration files differ between two commits, also in submodules. @throws GitFailed, MirrorError */
+  /**
+   * Lists the directories whose configuration files differ between two commits, including in submodules.
+   * @throws GitFailed, MirrorError
+   */
   async listChangedDirectories(address: RepositoryAddress, commits: readonly [string, string]): Promise<string[]> {
     const paths = (await this.#parts.repositories?.diff(address, commits, this.#signal)) ?? []
     const directories = [
@@ -127,7 +130,7 @@ export class CachedNeeds {
       coverage: new Coverage({ trees: [], notCovered: [] }),
       refs: new WarmedRefs(),
       each: (items, visit) => each(items, { atOnce: 1, signal }, visit),
-      refuse: (item, refusal) => void (refusal.code === 'NOT_CACHED' || failures.set(item, refusal)),
+      refuse: (item, failure) => void (failure.code === 'NOT_CACHED' || failures.set(item, failure)),
       repository: async () => true,
       module: (id) => this.#findRecord(id, state),
       packages: async () => undefined,
@@ -147,7 +150,7 @@ export class CachedNeeds {
 
   #walkParts(top: object, { state, earlier }: ReadOptions, missing: Missing[]): ModuleWalkParts {
     const { repositories } = this.#parts
-    const lack = (item: Missing): never => {
+    const failAsMissing = (item: Missing): never => {
       missing.push(item)
       throw notCached(item.address)
     }
@@ -158,7 +161,7 @@ export class CachedNeeds {
           const address = formatModuleAddress(parsed)
           const matching = this.#available.versionsOf(address, wanted.constraint)
           const newest = matching.findLast((version) => earlier?.get(address)?.has(version)) ?? matching.at(-1)
-          return newest ?? lack({ address, version: wanted.text, directory: subfolder })
+          return newest ?? failAsMissing({ address, version: wanted.text, directory: subfolder })
         },
       },
       repositories: repositories && {
@@ -171,7 +174,9 @@ export class CachedNeeds {
           const found = commit
             ? { ref, commit, isInClone: true }
             : await once(this.#refs, `${repository} ${ref}`, () => repositories.findCachedCommit(address, ref, signal))
-          return found ? { ...found, repository } : lack({ address: repository, version: ref, directory: subfolder })
+          return found
+            ? { ...found, repository }
+            : failAsMissing({ address: repository, version: ref, directory: subfolder })
         },
         openFiles: (address, { commit }) => this.#openCommit(address, commit),
       },

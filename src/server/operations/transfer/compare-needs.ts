@@ -13,7 +13,9 @@ export interface Finding {
   readonly missing?: Missing
 }
 
-/** Those of some platforms on which a call can be installed. Clients may reach a source that is not mirrored. */
+/**
+ * Returns the `platforms` on which a module call can be installed. Assumes that clients can reach unmirrored sources.
+ */
 export function findWorkingPlatforms(
   { providers, missing, failures }: CallNeeds,
   platforms: readonly string[],
@@ -62,7 +64,7 @@ function checkProvider(
   const chosen = available.versionsOf(address, wanted.constraint).slice(-1)
   const cached = available.platformsOf(address, chosen)
   return platforms.flatMap((platform) =>
-    cached.has(platform) ? [] : lacks({ address, version: chosen[0] ?? wanted.text, platform }),
+    cached.has(platform) ? [] : toGapFinding({ address, version: chosen[0] ?? wanted.text, platform }),
   )
 }
 
@@ -73,10 +75,10 @@ function compareCalls(before: CallNeeds, { missing, failures, problems }: CallNe
   const unknown =
     problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
   const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
-  return [...missing.map(lacks), ...others.map((reason): Finding => ({ kind: 'gap', reason }))]
+  return [...missing.map(toGapFinding), ...others.map((reason): Finding => ({ kind: 'gap', reason }))]
 }
 
-function lacks(missing: Missing): Finding {
+function toGapFinding(missing: Missing): Finding {
   const { address, version, platform } = missing
   return {
     kind: 'gap',

@@ -18,15 +18,15 @@ export interface ExportReviewParts extends TransferReportParts {
 export interface ReviewedExport {
   readonly items: readonly (CachedItem | PublishedItem)[]
   readonly copies: readonly ExportedCopy[]
-  /** The names of the items that its clients may have chosen so far. */
+  /** The items that the other mirror's clients may have chosen so far. */
   readonly earlier: readonly string[]
-  /** The names of the items that it has after the import. */
+  /** The items that the other mirror has after the import. */
   readonly available: readonly string[]
 }
 
 /**
- * Tells what an export will probably change for clients, and adds the gaps to the wanted list. Only the import knows what the
- * other mirror has. `limit` comes from `startCheckLimit`.
+ * Predicts what an export will change for clients, and adds the gaps to the wanted list. Only the import knows for
+ * certain what the other mirror has. `limit` comes from `startGapCheckTimeout`.
  */
 export async function reviewExport(
   exported: ReviewedExport,
@@ -82,13 +82,13 @@ async function reviewRefs(
   const findings: Finding[] = []
   for (const { ref: fullName, commit, seenAt = '', set } of warmed) {
     const ref = shortRefName(fullName)
-    const held = releases.has(ref) ? undefined : exported.get(fullName)
-    const to = held?.commit ?? current?.get(ref)
+    const pinnedRef = releases.has(ref) ? undefined : exported.get(fullName)
+    const to = pinnedRef?.commit ?? current?.get(ref)
     if (to === undefined) continue
     const notice = (text: string) => findings.push({ kind: 'notice', reason: `${name} ${ref} ${text}` })
     if (to !== current?.get(ref))
       notice(`is exported as it was warmed, at ${shortCommit(to)}, although it has changed since`)
-    if (to === commit || seenAt > (held?.seenAt ?? seenAt)) continue
+    if (to === commit || seenAt > (pinnedRef?.seenAt ?? seenAt)) continue
     notice(
       `moves to ${shortCommit(to)}, but the pin set ${set} was warmed at ${shortCommit(commit)}; warm or delete that set`,
     )

@@ -6,13 +6,13 @@ const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)
 /** Which items to export. All given conditions must match. */
 export interface ExportSelection {
   /**
-   * Only items whose name starts with this; empty for all. A complete version or platform at its end must match exactly, so `1.2.1`
-   * does not select 1.2.10.
+   * Only items whose name starts with this. Empty selects all. A complete version or platform at the end must match
+   * exactly, so `1.2.1` does not select 1.2.10.
    */
   readonly prefix: string
   /**
-   * `mirror`: provider packages as `terraform providers mirror` lays them out, without modules. By default, the layout that
-   * another mirror imports, with all evidence.
+   * `mirror` writes only provider packages, in the layout of `terraform providers mirror`. The default is the layout
+   * that another mirror imports, with all checksums and signatures.
    */
   readonly layout?: 'export' | 'mirror' | undefined
   /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
@@ -20,8 +20,8 @@ export interface ExportSelection {
   /** Only items in this set of pins. */
   readonly pins?: string | undefined
   /**
-   * Only items cached at this time or later, in milliseconds since 1970. An uncached in-house item always counts: the export caches
-   * it, and a copied file can have any date.
+   * Only items cached at or after this time, in milliseconds since 1970. An uncached in-house item always matches,
+   * because the export caches it, and a copied file can have any date.
    */
   readonly since?: number | undefined
 }

@@ -33,7 +33,7 @@ const ORIGIN_WAIT_MS = 60_000
 /** An export that is ready to be written. */
 export interface PreparedExport {
   readonly items: number
-  /** The size of all archives. Their evidence adds a little. */
+  /** The size of all archives. Checksums and signatures add a little. */
   readonly bytes: number
   /** One sentence for each item or origin that had to be left out, and for each change that clients will notice. */
   readonly warnings: readonly string[]
@@ -70,7 +70,7 @@ export interface ExportParts extends ExportReviewParts {
   readonly hashes: Pick<PackageHashes, 'get'>
 }
 
-/** Writes cached and in-house items, with their evidence, for another mirror. */
+/** Writes cached and in-house items, with their checksums and signatures, for another mirror. */
 export class Export {
   readonly #parts: ExportParts
 
@@ -79,11 +79,11 @@ export class Export {
   }
 
   /**
-   * Selects the items. Lost files and in-house items are fetched first, so that the caller learns of problems before it writes anything.
-   * Items that only the bucket has are fetched while they are written, because together they may not fit on the disk.
-   * `signal` also aborts the reading of the archive.
-   * @throws MirrorError `ITEM_NOT_FOUND` for an unknown set of pins; why a lost file could not be fetched; the reason of
-   *   `signal`
+   * Selects the items. Lost files and in-house items are fetched first, so that the caller sees problems before it
+   * writes anything. Items that are only in the bucket are fetched as they are written, because they may not all fit on
+   * the disk. `signal` also aborts reading the archive.
+   * @throws MirrorError `ITEM_NOT_FOUND` for an unknown pin set, the error from refetching a lost file, or the reason
+   *   of `signal`
    */
   async prepare(requested: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
@@ -99,7 +99,7 @@ export class Export {
     if (shared !== undefined && requested.pins !== undefined) await this.#parts.sharedPins?.changedAll()
     const isReplicaOnly = fleet !== undefined && shared === undefined
     const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
-    const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
+    const all = withPublished(mergeByName(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
     const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
     const found = findLiteralPrefix(
@@ -166,7 +166,7 @@ export class Export {
     return items
   }
 
-  /** Looks for the commits while there is time, because an error can no longer be explained once the export has begun. */
+  /** Checks the commits now if there is time, because an error cannot be explained once the export is streaming. */
   async #withPinnedRefs(
     copy: ExportedCopy,
     set: string,
@@ -208,7 +208,7 @@ export class Export {
     return selected.flat()
   }
 
-  /** A set does not record when each item joined it, so an item that was cached long ago may be new to the other mirror. */
+  /** A set does not record when an item was added, so an item cached long ago may be new to the other mirror. */
   async #explainEarlierPins(
     selection: ExportSelection,
     all: readonly (CachedItem | PublishedItem)[],
@@ -236,7 +236,7 @@ export class Export {
     const newer = shared.filter(
       ({ name, changedAt }) => hasPrefix(name, prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
     )
-    return unite<ExportedCopy>(
+    return mergeByName<ExportedCopy>(
       [...own.values()],
       newer.map((copy) => ({ ...copy, isNewerInBucket: true })),
     ).filter(({ name, changedAt }) => changedAt >= since && (set === undefined || pins.setsOf(name).includes(set)))
@@ -263,7 +263,7 @@ export class Export {
     }
   }
 
-  /** Fetches an evicted or lost archive again, with its evidence. */
+  /** Refetches an evicted or lost archive, with its checksums and signatures. */
   async #restore(id: ItemVersion, signal: AbortSignal) {
     const { restoration } = this.#parts
     await restoration.fetch(id, signal)
@@ -285,7 +285,7 @@ export class Export {
 type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
 
 /** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
-function unite<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {
+function mergeByName<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {
   if (shared.length === 0) return own
   const byName = new Map([...own, ...shared].map((entry) => [entry.name, entry]))
   return [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))

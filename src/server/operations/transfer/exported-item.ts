@@ -7,9 +7,9 @@ import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.
 import type { RecordKey } from '../../store/record-store.ts'
 import type { JobOutcome, JobResult } from '../jobs/job.ts'
 
-/*
- * The order of entries in an export: each record comes before its blobs, and a release before its first archive. The key of
- * a record tells its kind; the record itself tells its address.
+/**
+ * In an export, each record precedes its blobs, and a release precedes its first archive. A record's key gives its
+ * kind, and its content gives its address.
  */
 
 export type RecordEntry = Extract<DirectoryEntry, { kind: 'record' }>
@@ -38,11 +38,14 @@ export interface IncomingItem {
   readonly version?: Version
   readonly platform?: string
   readonly digest: Sha256
-  /** Verifies and caches the archive. @throws MirrorError why this item is rejected */
+  /**
+   * Verifies and caches the archive.
+   * @throws MirrorError if the item is rejected
+   */
   take(archive: BlobEntry): Promise<JobOutcome | JobResult>
 }
 
-/** A record that is followed by evidence instead of an archive. `collect` returns false for a blob that it does not name. */
+/** A record followed by verification files instead of an archive. `collect` returns false for an unrelated blob. */
 export interface IncomingEvidence {
   collect(blob: BlobEntry): Promise<boolean>
 }
@@ -53,7 +56,7 @@ export type RecordReader = (entry: RecordEntry) => IncomingItem | IncomingEviden
 /** An extra key of a record in an export. Versions of the program that do not know it ignore it. */
 const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
 
-/** @throws what `items` throws */
+/** @throws any error from `items` */
 export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGenerator<DirectoryEntry, void, undefined> {
   for await (const { before = [], key, record, releasedAt, digest, size, bytes } of items) {
     yield* before
@@ -62,24 +65,27 @@ export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGener
   }
 }
 
-/** The inverse of `toEntries`. @throws MirrorError `REQUEST_INVALID` for anything else; what `entries` throws */
+/**
+ * The inverse of `toExportEntries`.
+ * @throws MirrorError `REQUEST_INVALID` for any other input, or any error from `entries`
+ */
 export async function* toItems(entries: AsyncIterable<DirectoryEntry>, readers: readonly RecordReader[]) {
-  let evidence: IncomingEvidence | undefined
+  let collector: IncomingEvidence | undefined
   let next: (IncomingItem & Partial<z.infer<typeof Dated>>) | undefined
   for await (const entry of entries) {
     if (next !== undefined) {
-      if (entry.kind !== 'blob' || entry.digest !== next.digest) throw withoutArchive(next)
+      if (entry.kind !== 'blob' || entry.digest !== next.digest) throw missingArchiveError(next)
       yield { ...next, archive: entry }
       next = undefined
     } else if (entry.kind === 'record') {
       const read = readRecord(entry, readers)
-      if ('collect' in read) evidence = read
+      if ('collect' in read) collector = read
       else next = { ...read, ...Dated.safeParse(entry.document).data }
-    } else if (!(await evidence?.collect(entry))) {
+    } else if (!(await collector?.collect(entry))) {
       throw invalidExport(`the blob ${entry.digest} does not belong to any record before it`)
     }
   }
-  if (next !== undefined) throw withoutArchive(next)
+  if (next !== undefined) throw missingArchiveError(next)
 }
 
 function readRecord(entry: RecordEntry, readers: readonly RecordReader[]): IncomingItem | IncomingEvidence {
@@ -104,6 +110,6 @@ export function damagedArchive(
   return new MirrorError('CHECKSUM_MISMATCH', message, fields, cause)
 }
 
-function withoutArchive({ address, version }: IncomingItem): Error {
+function missingArchiveError({ address, version }: IncomingItem): Error {
   return invalidExport(`the archive of ${[address, version].filter(Boolean).join(' ')} does not follow its record`)
 }

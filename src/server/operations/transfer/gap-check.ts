@@ -28,16 +28,19 @@ export interface Change {
   readonly to: string
 }
 
-/** Starts the time limit for checks. Call it when the client begins to wait, so that the work before them counts too. */
+/** Call this when the client starts to wait, so that the work before the checks counts toward the limit. */
 export function startCheckLimit(signal: AbortSignal): AbortSignal {
   return AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
 }
 
-/** Finds what a version or commit lacks that the previous choice had. Its signal comes from `startCheckLimit`. */
+/**
+ * Finds the dependencies and platforms that are missing for a new version or commit, compared with the previous one.
+ * Its signal comes from `startGapCheckTimeout`.
+ */
 export class GapCheck {
   readonly #parts: CachedNeedsParts
   readonly #available: AvailableVersions
-  readonly #needs: CachedNeeds
+  readonly #requirements: CachedNeeds
   readonly #signal: AbortSignal
   readonly #earlier: EarlierChoices | undefined
 
@@ -46,7 +49,7 @@ export class GapCheck {
     this.#earlier = earlier
     this.#available = available
     this.#signal = signal
-    this.#needs = new CachedNeeds(parts, available, this.#signal)
+    this.#requirements = new CachedNeeds(parts, available, this.#signal)
   }
 
   /** Never rejects. */
@@ -62,8 +65,8 @@ export class GapCheck {
           found.push(...(await this.#checkCall(change, directory, client)))
       }
       // Many directories often lack the same item.
-      const alike = Map.groupBy(found, ({ missing, reason }) => JSON.stringify(missing ?? reason))
-      return [...alike.values()].flatMap((same) => same.slice(0, 1))
+      const groups = Map.groupBy(found, ({ missing, reason }) => JSON.stringify(missing ?? reason))
+      return [...groups.values()].flatMap((same) => same.slice(0, 1))
     } catch (err) {
       const { aborted } = this.#signal
       if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
@@ -89,9 +92,9 @@ export class GapCheck {
     const isCalled = (directory: string) => !SAMPLES.test(directory)
     if (!isRepositoryName(address)) {
       const id = { address: moduleAt(address), version: (ref ?? previous) as Version }
-      return (await this.#needs.listDirectories(id, previous)).filter(isCalled)
+      return (await this.#requirements.listDirectories(id, previous)).filter(isCalled)
     }
-    const changed = await this.#needs.listChangedDirectories(parseRepositoryName(address), [previous, to])
+    const changed = await this.#requirements.listChangedDirectories(parseRepositoryName(address), [previous, to])
     return [undefined, ...changed.filter(isCalled)]
   }
 
@@ -101,17 +104,17 @@ export class GapCheck {
       const call = isRepositoryName(address)
         ? { address: parseRepositoryName(address), source: address, ref: shortCommit(at), subfolder }
         : { address: moduleAt(address), wanted: parseWantedVersion(ref ?? at, 'module'), subfolder }
-      return this.#needs.read(call, { client, state: at, earlier })
+      return this.#requirements.read(call, { client, state: at, earlier })
     }
     const findings: Finding[] = []
     // For each platform, the newest choice that works there counts.
-    let open = this.#available.platforms.size > 0 ? [...this.#available.platforms] : ['linux_amd64']
+    let remaining = this.#available.platforms.size > 0 ? [...this.#available.platforms] : ['linux_amd64']
     for (const previous of from.slice(0, MAX_PREVIOUS)) {
-      if (open.length === 0) break
+      if (remaining.length === 0) break
       const before = await read(previous, this.#earlier)
-      const platforms = findWorkingPlatforms(before, open, this.#available)
+      const platforms = findWorkingPlatforms(before, remaining, this.#available)
       if (platforms.length === 0) continue
-      open = open.filter((platform) => !platforms.includes(platform))
+      remaining = remaining.filter((platform) => !platforms.includes(platform))
       const after = await read(to)
       const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
       const effect = ref === undefined ? `can replace ${previous}` : `replaces ${shortCommit(previous)}`

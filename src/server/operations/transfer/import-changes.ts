@@ -65,7 +65,10 @@ export async function compareRefs(
   return findings
 }
 
-/** Names a newer version that hides a new package. That is no gap: it breaks no root, and a lock file usually asked for the package. */
+/**
+ * Reports a newer version that shadows a new package. That is not a gap: it breaks no root, and the package was usually
+ * requested for a lock file.
+ */
 export function explainShadowed(name: string, before: AvailableVersions, after: AvailableVersions): string[] {
   const [address = '', version, platform] = name.split(' ') as [string, Version, string?]
   if (platform === undefined || before.platformsOf(address, [version]).has(platform)) return []

@@ -40,8 +40,8 @@ export interface ImportReviewParts extends TransferReportParts {
 }
 
 /**
- * Tells what one import changes for clients. It stores the earlier state before anything changes, so the next import also
- * reports the changes of one that was interrupted.
+ * Reports what one import changes for clients. It stores the previous state first, so the next import also reports the
+ * changes of an interrupted one.
  */
 export class ImportReview {
   readonly #parts: ImportReviewParts

@@ -14,12 +14,15 @@ export interface ImportParts {
   readonly kinds: Kinds
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
-  /** Remembers from when the age of a version counts. */
+  /** Records the time from which a version's age counts. */
   readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
   /** Called before a version is cached. @throws MirrorError why it must not be cached here */
   readonly beforeVersion?: (item: ItemVersion) => Promise<void>
-  /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
+  /**
+   * Undefined outside a fleet. `exchange` first applies any purge that this replica has missed, so that the purge
+   * cannot undo the import.
+   */
   readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
   /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
   readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<DirectoryEntry>
@@ -40,12 +43,12 @@ export class Import {
   }
 
   /**
-   * Imports one item after another. If it fails in the middle, the items before that stay cached.
-   * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early; what `archive` throws;
-   *   the reason of `signal`
+   * Imports the items one by one. After a failure, the items imported so far stay cached.
+   * @throws MirrorError `REQUEST_INVALID` if `archive` is damaged, truncated or not an export, any error from
+   *   `archive`, or the reason of `signal`
    */
   async take(view: View, archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ImportedItem[]> {
-    const taken: ImportedItem[] = []
+    const imported: ImportedItem[] = []
     const { kinds, repositories, unpack } = this.#parts
     const readers = [
       ...Object.values(kinds).map((kind) => kind.startImport(view, signal)),
@@ -68,16 +71,16 @@ export class Import {
           await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)
         }
         const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
-        taken.push({ item: name, ...warning, ...(typeof result === 'string' ? { outcome: result } : result) })
+        imported.push({ item: name, ...warning, ...(typeof result === 'string' ? { outcome: result } : result) })
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error
-        const refusal = refusalOf(error)
+        const failure = refusalOf(error)
         // `refresh --accept` needs the origin. The error of a repository has its own advice.
         const advice = error.is('RELEASE_CHANGED') && item.version !== undefined ? ACCEPT_CHANGE : ''
-        taken.push({ item: name, ...refusal, reason: `${refusal.reason}${advice}` })
+        imported.push({ item: name, ...failure, reason: `${failure.reason}${advice}` })
       }
     }
-    return taken
+    return imported
   }
 }

@@ -14,8 +14,9 @@ const MODE = 0o644
 type Archive = { readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }
 
 /**
- * Lays provider packages out as `terraform providers mirror` does: archives, then the documents that make the directory a network
- * mirror on any web server. Leaves modules out. @throws what `items` throws; MirrorError `STORAGE_FAILED`
+ * Lays out provider packages like `terraform providers mirror`: the archives, then the JSON files that make the
+ * directory a network mirror on any web server. Skips modules.
+ * @throws MirrorError `STORAGE_FAILED`, or any error from `items`
  */
 export async function* toMirrorDirectory(
   items: AsyncIterable<ExportedItem>,
@@ -35,12 +36,12 @@ export async function* toMirrorDirectory(
     providers.set(name, versions)
   }
   for (const [name, versions] of providers) {
-    for (const [version, archives] of versions) yield document(`${name}/${version}.json`, versionDocument(archives))
-    yield document(`${name}/index.json`, indexDocument(versions.keys()))
+    for (const [version, archives] of versions) yield toJsonFile(`${name}/${version}.json`, versionDocument(archives))
+    yield toJsonFile(`${name}/index.json`, indexDocument(versions.keys()))
   }
 }
 
-function document(name: string, value: unknown): TarFile {
+function toJsonFile(name: string, value: unknown): TarFile {
   const bytes = Buffer.from(`${JSON.stringify(value, null, 2)}\n`)
   return { name, size: bytes.length, mode: MODE, content: [bytes] }
 }

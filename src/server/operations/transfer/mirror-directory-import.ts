@@ -34,8 +34,8 @@ export interface MirrorDirectoryImportParts {
 }
 
 /**
- * Imports directories that `terraform providers mirror` wrote. They prove nothing, so each archive must be the one that its origin
- * published, as the origin or an earlier import says. Where neither can tell, a lock file decides.
+ * Imports directories written by `terraform providers mirror`. They are untrusted, so each archive must match the
+ * published checksum, from the origin or an earlier import. If neither is available, it must match a lock file.
  */
 export class MirrorDirectoryImport {
   readonly #parts: MirrorDirectoryImportParts
@@ -49,7 +49,7 @@ export class MirrorDirectoryImport {
    * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file; what `files` throws; the reason of `signal`
    */
   async take(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
-    const taken: ImportedItem[] = []
+    const imported: ImportedItem[] = []
     const locked: LockedProvider[] = []
     for await (const file of files) {
       signal.throwIfAborted()
@@ -61,17 +61,17 @@ export class MirrorDirectoryImport {
       const item = formatPackageName(archive)
       try {
         assertOriginAllowed(view, archive.address.hostname)
-        taken.push({ item, outcome: await this.#takeArchive(archive, { file, locked, signal }) })
+        imported.push({ item, outcome: await this.#importArchive(archive, { file, locked, signal }) })
       } catch (error) {
         signal.throwIfAborted()
         if (!isMirrorError(error) || error.is('REQUEST_INVALID')) throw error
-        taken.push({ item, ...refusalOf(error) })
+        imported.push({ item, ...refusalOf(error) })
       }
     }
-    return taken
+    return imported
   }
 
-  async #takeArchive(
+  async #importArchive(
     id: PackageId,
     { file, locked, signal }: { file: TarEntry; locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<'done' | 'held'> {
@@ -89,7 +89,7 @@ export class MirrorDirectoryImport {
     await incoming.commit()
     await this.#authenticate(id, digest, { locked, signal })
     // The bytes are stored already, and the digest is right: nothing is opened.
-    await archives.accept(id, () => Promise.reject(changed(id, digest, 'another one')))
+    await archives.accept(id, () => Promise.reject(checksumMismatchError(id, digest, 'another one')))
     return 'done'
   }
 
@@ -103,12 +103,12 @@ export class MirrorDirectoryImport {
     await beforeVersion?.({ kind: 'provider', ...id })
     const published = await releases.getPackage(id, originCall(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
-      if (!isMirrorError(error) || !isWithoutEvidence(error)) throw error
+      if (!isMirrorError(error) || !isChecksumUnavailable(error)) throw error
       return error
     })
     if (!isMirrorError(published)) {
       const expected = published.value.published.digest
-      if (expected !== digest) throw changed(id, digest, expected)
+      if (expected !== digest) throw checksumMismatchError(id, digest, expected)
       return
     }
     await this.#compareWithLocks(id, digest, { locked, cause: published })
@@ -125,7 +125,7 @@ export class MirrorDirectoryImport {
       .filter((each) => each.version === id.version && formatProviderAddress(each.address) === address)
       .filter(({ hashes }) => hashes.some((hash) => /^(?:zh|h1):/.test(hash)))
     const name = formatPackageName(id)
-    if (locks.length === 0) throw unproven(id, cause)
+    if (locks.length === 0) throw unverifiableError(id, cause)
     const hashAll = async (): Promise<PackageHash[]> => [
       zipHash(digest),
       ...(await this.#parts.hashes.get(digest, name)),
@@ -148,8 +148,8 @@ export function damagedTar(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
 
-/** True if no one can tell now what was published. A release that was rejected is evidence against it. */
-function isWithoutEvidence(error: MirrorError): boolean {
+/** True if the published checksum cannot be obtained now. A rejected release does not count: it fails the import. */
+function isChecksumUnavailable(error: MirrorError): boolean {
   return (
     isNotFound(error) ||
     error.is('NOT_CACHED', 'NO_PROVIDER_SERVICE') ||
@@ -162,18 +162,18 @@ async function readText({ name, size, content }: TarEntry): Promise<string> {
     const problem = `${name} is larger than ${MAX_LOCK_FILE_BYTES} bytes`
     throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
   }
-  const pieces: Uint8Array[] = []
-  for (let next = await content.next(); next.done !== true; next = await content.next()) pieces.push(next.value)
-  return Buffer.concat(pieces).toString('utf8')
+  const chunks: Uint8Array[] = []
+  for (let next = await content.next(); next.done !== true; next = await content.next()) chunks.push(next.value)
+  return Buffer.concat(chunks).toString('utf8')
 }
 
-function changed(id: PackageId, actual: Sha256, expected: string): MirrorError<'CHECKSUM_MISMATCH'> {
+function checksumMismatchError(id: PackageId, actual: Sha256, expected: string): MirrorError<'CHECKSUM_MISMATCH'> {
   const filename = mirrorFileName(id)
   const message = `${filename} is not the published archive: it has SHA-256 ${actual}, but ${expected} is published; delete it and run "providers mirror" again`
   return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected, actual })
 }
 
-function unproven(id: PackageId, cause: MirrorError): MirrorError<'CHECKSUM_MISSING'> {
+function unverifiableError(id: PackageId, cause: MirrorError): MirrorError<'CHECKSUM_MISSING'> {
   const filename = mirrorFileName(id)
   const remedy = `pass a lock file that has this version (--lock-file), import while the origin is reachable, or import the output of "terramirror export" from another mirror`
   const message = `cannot verify that ${filename} is the published archive (${cause.message}); ${remedy}`

@@ -17,7 +17,7 @@ export interface TransferReportParts extends CachedNeedsParts {
   readonly clientView: () => View | undefined
 }
 
-/** Puts what is missing on the wanted list, in the name of `caller`. */
+/** Also adds the missing items to the wanted list, attributed to `caller`. */
 export function reportFindings(
   findings: readonly Finding[],
   caller: 'export' | 'import',

@@ -5,13 +5,13 @@ import { assertServed, type View } from '../../mirror/view.ts'
 import type { Parent } from '../../upstream/parent-upstream.ts'
 import type { NeedParts } from './check-need.ts'
 
-/* A sidecar passes the questions of `exec` on to its parent, which knows the cause of a miss and keeps the wanted list. */
+/** A sidecar forwards the queries of `exec` to its parent, which knows the cause of a miss and has the wanted list. */
 
 /** `exec` waits five seconds. */
 const LIMIT_MS = 3_000
 
-interface Question {
-  /** With its `?`. */
+interface ParentRequest {
+  /** Includes the leading `?`. */
   readonly query: string
   readonly hops: readonly string[]
 }
@@ -20,27 +20,33 @@ interface Question {
 export async function askParentForItem(
   view: View,
   item: ItemAddress,
-  question: Question,
+  request: ParentRequest,
   parts: NeedParts,
 ): Promise<void> {
   const parent = parts.sources.parentOf?.(item.address.hostname)
   if (parent === undefined || view.filter?.allowsAddress(item) === false) return
   assertServed(view, item)
-  await ask(parent, EXPLAIN_PATH + encodeURI(formatItemAddress(item)), question, view)
+  await queryParent(parent, EXPLAIN_PATH + encodeURI(formatItemAddress(item)), request, view)
 }
 
-/** As `askParentForItem`, for a ref of a git repository. */
+/** Like `queryParentForItem`, for a ref of a git repository. */
 export async function askParentForRef(
   view: View,
   address: RepositoryAddress,
-  question: Question,
+  request: ParentRequest,
   parts: NeedParts,
 ): Promise<void> {
   const parent = parts.sources.parentOf?.(address.host)
-  if (parent && (await parts.repositories?.find(view, address))) await ask(parent, EXPLAIN_REF_PATH, question, view)
+  if (parent && (await parts.repositories?.find(view, address)))
+    await queryParent(parent, EXPLAIN_REF_PATH, request, view)
 }
 
-async function ask(parent: Parent, path: string, { query, hops }: Question, { filter }: View): Promise<void> {
+async function queryParent(
+  parent: Parent,
+  path: string,
+  { query, hops }: ParentRequest,
+  { filter }: View,
+): Promise<void> {
   await parent.assertHas(path + query, { signal: AbortSignal.timeout(LIMIT_MS), hops }).catch((error: unknown) => {
     // The parent's message would distinguish what is missing from what the sidecar's own policy hides.
     if (!filter?.isEnforced) throw error

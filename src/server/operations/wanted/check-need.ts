@@ -31,7 +31,7 @@ import { HiddenByPolicy, isWaitingNotice, nameOf, notFound, waitingNotice } from
 import { isEnforced, type Objection } from '../../policy/policy.ts'
 import { type GitCall, lacksDirectory, type RepositoryFiles } from './lacks-directory.ts'
 
-/** Unlike the reason of an objection, these name no pattern and no key. */
+/** Unlike the reason of a policy violation, these messages reveal no pattern and no key. */
 const CAUSES: Partial<Record<Objection['rule'], string>> = {
   preReleases: 'is a pre-release, and the policy of this mirror denies pre-releases',
   signers: 'is not signed by a key that the policy of this mirror accepts',
@@ -63,12 +63,13 @@ export interface NeedParts {
 }
 
 /**
- * Resolves to the version that a caller gets for a need. It uses only lists and archives that the client has just requested.
- * @throws MirrorError that tells the caller why there is none. An item that a policy hides completely gets the same
- *   error as an item that does not exist, because its version list does.
+ * Returns the version that a caller gets for a requirement. Uses only lists and archives that the client has just
+ * requested.
+ * @throws MirrorError that explains why there is no such version. An item that a policy hides completely gets the same
+ *   error as a nonexistent item, just as its version list does.
  */
-export async function checkNeed(view: View, need: Need, call: Call, parts: NeedParts): Promise<Version> {
-  const { item, constraint, platform } = need
+export async function checkNeed(view: View, requirement: Need, call: Call, parts: NeedParts): Promise<Version> {
+  const { item, constraint, platform } = requirement
   const address = formatItemAddress(item)
   const wanted = formatVersionConstraint(constraint) || '(any release)'
   const name = `${address} ${wanted}`
@@ -76,17 +77,22 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
     // If all versions are too new, the error names the next one, which may not be the one that is needed.
     if (isWaitingNotice(error)) return { value: [], reason: undefined }
     if (!isMirrorError(error)) throw error
-    throw withAdvice(error, name, view, error.code === 'NOT_CACHED' ? await suggestTwin(view, need, call, parts) : '')
+    throw withAdvice(
+      error,
+      name,
+      view,
+      error.code === 'NOT_CACHED' ? await suggestAlternativeAddress(view, requirement, call, parts) : '',
+    )
   })
   const version = newestMatching(offered.value, constraint)
   if (version !== undefined) {
     if (item.kind === 'provider' && platform !== undefined)
-      await checkPackage(view, { address: item.address, version, platform }, need.hashes, call, parts)
+      await checkPackage(view, { address: item.address, version, platform }, requirement.hashes, call, parts)
     return version
   }
   const isSealed = parts.sources.isSealed(item.address.hostname)
   const nearest = nameNearestVersions(offered.value, constraint)
-  const denial = await findDenial(view, need, call, parts)
+  const denial = await findDenial(view, requirement, call, parts)
   if (denial !== undefined) throw denied(denial, denial.isSample ? name : nameOf(denial.item), nearest)
   // The list is outdated.
   if (offered.reason !== undefined) throw withAdvice(offered.reason, name, view)
@@ -95,7 +101,7 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
     throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
   }
   if (isSealed) {
-    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestTwin(view, need, call, parts)}`
+    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestAlternativeAddress(view, requirement, call, parts)}`
     throw new MirrorError('NOT_CACHED', message, { item: name })
   }
   const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
@@ -128,7 +134,7 @@ export async function checkRef(
   throw new MirrorError('NOT_CACHED', message, { item })
 }
 
-/** Rewords the error of a version list for a developer. It looks only at the code, so that hidden and missing items stay alike. */
+/** Rewords a version list's error for developers. Uses only the code, so that hidden and missing items look alike. */
 function withAdvice(error: MirrorError, name: string, { filter }: View, hint = ''): MirrorError {
   const { code, fields, cause } = error
   if (code === 'NOT_CACHED') {
@@ -140,24 +146,32 @@ function withAdvice(error: MirrorError, name: string, { filter }: View, hint = '
   return new MirrorError(code, message, fields, cause)
 }
 
-/** A sentence if the caller can get the item from the other client's registry, or a module in another letter case. Else empty. */
-async function suggestTwin(view: View, { item, constraint }: Need, call: Call, parts: NeedParts): Promise<string> {
+/**
+ * Returns a hint if the item is available from the other client's registry, or a module in another letter case.
+ * Otherwise returns an empty string.
+ */
+async function suggestAlternativeAddress(
+  view: View,
+  { item, constraint }: Need,
+  call: Call,
+  parts: NeedParts,
+): Promise<string> {
   const { hostname } = item.address
   const registries = Object.values(DEFAULT_REGISTRIES)
   const hosts = registries.includes(hostname) ? registries.filter((host) => host !== hostname) : []
   const spellings = item.kind === 'module' ? await parts.modules.spellings(item.address) : []
-  const twins = [
+  const alternatives = [
     ...spellings.map((address): ItemAddress => ({ kind: 'module', address })),
     ...hosts.map((host) => parseFullAddress(formatItemAddress(item).replace(hostname, host))),
   ]
-  for (const twin of twins.filter(({ address }) => parts.sources.isSealed(address.hostname))) {
-    const { value = [] } = (await listVersions(view, twin, call, parts).catch(() => undefined)) ?? {}
+  for (const alternative of alternatives.filter(({ address }) => parts.sources.isSealed(address.hostname))) {
+    const { value = [] } = (await listVersions(view, alternative, call, parts).catch(() => undefined)) ?? {}
     if (newestMatching(value, constraint) === undefined) continue
     const why =
-      twin.address.hostname === hostname
+      alternative.address.hostname === hostname
         ? 'which differs in letter case; write the source that way'
         : 'but Terraform and OpenTofu use different registries; "warm --for" selects the client'
-    return ` The mirror has ${formatItemAddress(twin)}, ${why}.`
+    return ` The mirror has ${formatItemAddress(alternative)}, ${why}.`
   }
   return ''
 }
@@ -197,13 +211,13 @@ async function findDenial(
 }
 
 function denied({ item, objections }: Denial, name: string, nearest: string): MirrorError {
-  const lasting = objections.find(({ until }) => until === undefined)
-  const cause = lasting && (CAUSES[lasting.rule] ?? 'is banned by the policy of this mirror')
+  const permanent = objections.find(({ until }) => until === undefined)
+  const cause = permanent && (CAUSES[permanent.rule] ?? 'is banned by the policy of this mirror')
   const message = cause
     ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
     : `${waitingNotice(item, Math.max(...objections.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`
-  const [objection] = lasting ? [lasting] : objections
-  return notFound(item, message, objection && new HiddenByPolicy(objection))
+  const [violation] = permanent ? [permanent] : objections
+  return notFound(item, message, violation && new HiddenByPolicy(violation))
 }
 
 async function checkPackage(

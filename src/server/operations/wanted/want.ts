@@ -4,15 +4,17 @@ import { findProgram } from '../../../terraform/protocol/programs.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { formatModuleLine } from '../../../terraform/protocol/warm-source.ts'
 
-const KEEP_MS = 90 * 86_400_000
-const MAX_OF_PROJECT = 200
+const RETENTION_MS = 90 * 86_400_000
+const MAX_PER_PROJECT = 200
 export const MAX_WANTS = 2_000
 
 /** Something that one caller needed, and that the mirror did not have. */
 export const Want = z.object({
   /** The full address of a provider, module or program, or the name of a repository. */
   address: z.string(),
-  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a ref, unless `isVague`. */
+  /**
+   * A constraint or `latest`, narrowed to what the caller's policy allows. A ref for a repository, unless `isVague`.
+   */
   version: z.string(),
   /** True if only the version list was requested, so the version is a guess. */
   isVague: z.boolean(),
@@ -43,19 +45,21 @@ export function keyOf({ address, version, platform, directory, isVague, caller, 
 }
 
 /**
- * Removes duplicates and old entries, and applies the limits. Callers take turns, and so do the projects of one caller, each
- * with its newest entry first. So whoever has the most entries loses its oldest.
+ * Removes duplicates and old entries, and applies the limits. Entries are taken newest first, round-robin by caller and
+ * by project within a caller. So the caller with the most entries loses its oldest ones.
  */
 export function mergeWants(wants: readonly Want[], now: number): Want[] {
-  const newestFirst = wants.filter(({ lastAt }) => now - lastAt < KEEP_MS).sort((a, b) => b.lastAt - a.lastAt)
+  const newestFirst = wants.filter(({ lastAt }) => now - lastAt < RETENTION_MS).sort((a, b) => b.lastAt - a.lastAt)
   const distinct = [...Map.groupBy(newestFirst, keyOf).values()].flatMap((same) => same.slice(0, 1))
   const ofCallers = [...Map.groupBy(distinct, ({ caller }) => caller).values()].map((ofCaller) =>
-    takeTurns([...Map.groupBy(ofCaller, ({ project }) => project).values()].map((all) => all.slice(0, MAX_OF_PROJECT))),
+    interleave(
+      [...Map.groupBy(ofCaller, ({ project }) => project).values()].map((all) => all.slice(0, MAX_PER_PROJECT)),
+    ),
   )
-  return takeTurns(ofCallers).slice(0, MAX_WANTS)
+  return interleave(ofCallers).slice(0, MAX_WANTS)
 }
 
-function takeTurns(groups: readonly (readonly Want[])[]): Want[] {
+function interleave(groups: readonly (readonly Want[])[]): Want[] {
   return groups
     .flatMap((group) => group.map((want, turn) => ({ want, turn })))
     .sort((a, b) => a.turn - b.turn)

@@ -19,18 +19,21 @@ import { formatWant, keyOf, MAX_WANTS, mergeWants, type Want } from './want.ts'
 const SAVE_AFTER_MS = 10_000
 /** `warm` rejects a whole list if one source or version is longer than 512 characters. */
 const MAX_LINE_LENGTH = 500
-/** Starts the stand-in for the name of a caller or project that must not be recorded. */
+/** The prefix of a pseudonym, which replaces a caller or project name that must not be recorded. */
 const PSEUDONYM = '#'
 
-/** Applies a change to the stored list, and resolves to the result. `change` may be called again, and returns undefined for no change. */
-export type WantedStore = (change: (wants: readonly Want[]) => Want[] | undefined) => Promise<readonly Want[]>
+/**
+ * Applies a change to the stored list, and returns the result. `change` may be called more than once, and returns
+ * undefined for no change.
+ */
+export type WantedStore = (change: (entries: readonly Want[]) => Want[] | undefined) => Promise<readonly Want[]>
 
 export interface WantedParts {
   readonly store: WantedStore
   /** The names of all cached items and repositories; in a fleet, of the bucket. */
   readonly listCached: (signal: AbortSignal) => Promise<Iterable<string>>
   /** Whether a cached repository has the ref and the directory of an entry. */
-  readonly hasCall: (repository: string, want: Want, signal: AbortSignal) => Promise<boolean>
+  readonly hasCall: (repository: string, entry: Want, signal: AbortSignal) => Promise<boolean>
   readonly isInHouse: (address: string) => boolean
   /** What the global policy allows now. */
   readonly clientView: () => View | undefined
@@ -55,8 +58,9 @@ export class Wanted {
   }
 
   /**
-   * Returns the line of the entry. Ignores what `warm` cannot fetch, and what the caller's policy would deny even if it were cached.
-   * The version of a repository is a ref: `DEFAULT_REF` for the default branch, since a tag may be called `latest`.
+   * Returns the entry's line. Ignores items that `warm` cannot fetch, or that the caller's policy would deny even if
+   * cached. A repository's version is a ref, with `DEFAULT_REF` for the default branch, because a tag may be named
+   * `latest`.
    */
   add(
     view: View,
@@ -68,10 +72,10 @@ export class Wanted {
     const named = request.version ?? (directory && (isRepositoryName(address) ? DEFAULT_REF : LATEST.text))
     const version = findAllowedVersion(view, address, named ?? LATEST.text)
     if (version === undefined || isInHouse(address)) return undefined
-    const want = { ...request, version, directory, isVague: named === undefined, lastAt: now() }
-    const line = formatWant(want)
+    const entry = { ...request, version, directory, isVague: named === undefined, lastAt: now() }
+    const line = formatWant(entry)
     if (line.length > MAX_LINE_LENGTH) return undefined
-    this.#pending.push(want)
+    this.#pending.push(entry)
     if (this.#pending.length > 2 * MAX_WANTS) this.#pending = mergeWants(this.#pending, now())
     this.#saveSoon()
     return line
@@ -83,19 +87,21 @@ export class Wanted {
     const all = await this.#read()
     const view = clientView()
     const valid = mergeWants(
-      all.map((want) => this.#withoutNames(want)),
+      all.map((entry) => this.#pseudonymize(entry)),
       now(),
     ).filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
     const arrived = await this.#findArrived(valid, signal)
     // The list can be read on a full disk.
-    await this.#save((want) => arrived.has(keyOf(want)))
-    const allowed = valid.filter((want) => !arrived.has(keyOf(want)))
+    await this.#save((entry) => arrived.has(keyOf(entry)))
+    const allowed = valid.filter((entry) => !arrived.has(keyOf(entry)))
     const byAddress = Map.groupBy(allowed, ({ address }) => address)
-    const precise = allowed.filter((want) => !byAddress.get(want.address)?.some((other) => saysMore(other, want)))
-    return Array.from(Map.groupBy(precise, formatWant), ([line, wants]) => ({
+    const precise = allowed.filter(
+      (entry) => !byAddress.get(entry.address)?.some((other) => isMoreSpecific(other, entry)),
+    )
+    return Array.from(Map.groupBy(precise, formatWant), ([line, entries]) => ({
       line,
-      callers: [...new Set(wants.map(({ caller, project }) => project || caller))].filter(isName).sort(),
-      lastRequestedAt: new Date(Math.max(...wants.map(({ lastAt }) => lastAt))).toISOString(),
+      callers: [...new Set(entries.map(({ caller, project }) => project || caller))].filter(isName).sort(),
+      lastRequestedAt: new Date(Math.max(...entries.map(({ lastAt }) => lastAt))).toISOString(),
     })).sort((a, b) => (a.line < b.line ? -1 : 1))
   }
 
@@ -103,10 +109,11 @@ export class Wanted {
   async clear(lines?: readonly string[]): Promise<void> {
     if (lines === undefined) return await this.#update(() => true)
     const named = new Set(lines)
-    const listed = (await this.#read()).filter((want) => named.has(formatWant(want)))
+    const listed = (await this.#read()).filter((entry) => named.has(formatWant(entry)))
     const byAddress = Map.groupBy(listed, ({ address }) => address)
     await this.#update(
-      (want) => named.has(formatWant(want)) || !!byAddress.get(want.address)?.some((other) => saysMore(other, want)),
+      (entry) =>
+        named.has(formatWant(entry)) || !!byAddress.get(entry.address)?.some((other) => isMoreSpecific(other, entry)),
     )
   }
 
@@ -126,57 +133,57 @@ export class Wanted {
   }
 
   /** After a failure, the entries stay in memory for the next save. */
-  async #save(isOver = (_: Want) => false): Promise<void> {
+  async #save(shouldRemove = (_: Want) => false): Promise<void> {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    await this.#update(isOver).catch((err: unknown) => {
+    await this.#update(shouldRemove).catch((err: unknown) => {
       this.#parts.log.warn({ err }, 'could not save the wanted list; trying again later')
       this.#saveSoon()
     })
   }
 
-  /** Resolves to their keys. */
-  async #findArrived(wants: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
+  /** Returns the keys of the entries that are now cached. */
+  async #findArrived(entries: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
     const { listCached, hasCall } = this.#parts
     const cached = Map.groupBy(await listCached(signal), (name) => addressKey(addressOf(name)))
     const arrived = new Set<string>()
-    for (const same of Map.groupBy(wants, formatWant).values()) {
-      const [want] = same as [Want]
-      const { address } = want
+    for (const same of Map.groupBy(entries, formatWant).values()) {
+      const [entry] = same as [Want]
+      const { address } = entry
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
       const isThere = isRepositoryName(address)
-        ? want.isVague || (await hasCall(names[0] ?? address, want, signal))
-        : hasVersion(want, names)
+        ? entry.isVague || (await hasCall(names[0] ?? address, entry, signal))
+        : hasVersion(entry, names)
       if (isThere) for (const each of same) arrived.add(keyOf(each))
     }
     return arrived
   }
 
-  #update(isOver: (want: Want) => boolean): Promise<void> {
+  #update(shouldRemove: (entry: Want) => boolean): Promise<void> {
     const { store, now } = this.#parts
     return this.#serial.run('', async () => {
       const added = new Set(this.#pending)
       await store((stored) => {
-        const all = [...stored, ...added].map((want) => this.#withoutNames(want))
+        const all = [...stored, ...added].map((entry) => this.#pseudonymize(entry))
         const merged = mergeWants(
-          all.filter((want) => !isOver(want)),
+          all.filter((entry) => !shouldRemove(entry)),
           now(),
         )
         const before = new Set(stored.map(keyOf))
-        const isSame = merged.length === stored.length && merged.every((want) => before.has(keyOf(want)))
+        const isSame = merged.length === stored.length && merged.every((entry) => before.has(keyOf(entry)))
         return added.size === 0 && isSame ? undefined : merged
       })
-      this.#pending = this.#pending.filter((want) => !added.has(want))
+      this.#pending = this.#pending.filter((entry) => !added.has(entry))
     })
   }
 
   /** The limits must tell callers apart even if their names are not recorded. */
-  #withoutNames(want: Want): Want {
-    if (this.#parts.recordsCallers) return want
+  #pseudonymize(entry: Want): Want {
+    if (this.#parts.recordsCallers) return entry
     const hide = (text: string): string =>
       isName(text) ? PSEUDONYM + createHmac('sha256', this.#pseudonymKey).update(text).digest('hex').slice(0, 16) : text
-    return { ...want, caller: hide(want.caller), project: hide(want.project) }
+    return { ...entry, caller: hide(entry.caller), project: hide(entry.project) }
   }
 }
 
@@ -184,7 +191,7 @@ function isName(text: string): boolean {
   return text !== '' && !text.startsWith(PSEUDONYM)
 }
 
-/** The part of a constraint that a view allows, in its canonical form. Undefined if there is none, or if it is invalid. */
+/** The part of a constraint that a view allows, in canonical form. Undefined if it is empty or invalid. */
 function findAllowedVersion(view: View | undefined, address: string, version: string): string | undefined {
   if (isRepositoryName(address)) return version
   return unlessInvalid(() => {
@@ -196,7 +203,7 @@ function findAllowedVersion(view: View | undefined, address: string, version: st
   })
 }
 
-/** Most git hosts ignore letter case, so a repository may arrive in another spelling. Each spelling of a module is an item of its own. */
+/** Most git hosts ignore case, so a repository may arrive in another spelling. Module addresses are case-sensitive. */
 function addressKey(address: string): string {
   return isRepositoryName(address) ? address.toLowerCase() : address
 }
@@ -213,6 +220,6 @@ function hasVersion({ address, version, platform }: Want, names: readonly string
 }
 
 /** A client requests the list, then the version, then the platform, and `exec` reports all three at once. */
-function saysMore(a: Want, b: Want): boolean {
+function isMoreSpecific(a: Want, b: Want): boolean {
   return b.isVague ? !a.isVague : a.version === b.version && a.platform !== undefined && b.platform === undefined
 }

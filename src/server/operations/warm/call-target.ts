@@ -8,7 +8,10 @@ import { notMirrored, type Refusal } from './outcomes.ts'
 import type { WantedModule, WantedRepository } from './wanted-items.ts'
 import { LATEST, parseWantedVersion } from './wanted-version.ts'
 
-/** What a call leads to, or why this mirror cannot serve it. `registry` is the host of addresses without one. */
+/**
+ * Returns the module or repository that a call names, or why this mirror cannot serve it. `registry` is the default
+ * host.
+ */
 export function findTarget(
   { source, version }: Pick<RemoteCall, 'source' | 'version'>,
   registry: Hostname,

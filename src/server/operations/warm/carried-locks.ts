@@ -3,8 +3,8 @@ import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 
 /**
- * The entries that OpenTofu 1.10 and newer adds when it reads a lock file of Terraform: the same versions of `hashicorp/*` in
- * its own registry, unless the file has those providers too. They have no hashes, because OpenTofu builds its own archives.
+ * Returns the entries that OpenTofu 1.10+ adds when it reads a Terraform lock file: the same versions of `hashicorp/*`
+ * in its own registry, unless the file already has them. They have no hashes, because OpenTofu builds its own archives.
  */
 export function carryOverLocks<T extends LockedProvider>(locks: readonly T[]): T[] {
   const locked = new Set(locks.map(({ address }) => formatProviderAddress(address)))

@@ -15,9 +15,10 @@ import { clientsOf, type WarmRequest } from './warm-request.ts'
 const BOTH_CLIENTS: readonly Client[] = ['tofu', 'terraform']
 
 /**
- * Reads the configurations of a request: a tree for each root and each client that uses it. `locked` comes from lock files
- * that are not among the files of the configuration. They count for the only root, or for the top directory.
- * @throws MirrorError `REQUEST_INVALID` for an invalid path; `CONFIGURATION_FILE_INVALID` if the only root has a syntax error
+ * Reads a request's configurations, as one tree for each root and each client that uses it. `locked` comes from lock
+ * files sent separately, and applies to the only root, or to the top directory.
+ * @throws MirrorError `REQUEST_INVALID` for an invalid path, or `CONFIGURATION_FILE_INVALID` if the only root has a
+ *   syntax error
  */
 export async function readConfigurations(
   request: WarmRequest,
@@ -25,10 +26,10 @@ export async function readConfigurations(
   signal: AbortSignal,
 ): Promise<CallTree[]> {
   if (Object.keys(request.configuration).length === 0) return []
-  const tree = treeOf(request)
+  const tree = buildSourceTree(request)
   const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
   const named = clientsOf(request)
-  const usual = named[0] ?? clientOfRegistry(defaultOrigin) ?? 'terraform'
+  const defaultClient = named[0] ?? clientOfRegistry(defaultOrigin) ?? 'terraform'
   const read = async (path: string, client: Client, isGuess: boolean, isExtra = false): Promise<Reading> => {
     const optional = isGuess || tree.files.isOptional?.(path) === true
     const reading = startReading({ client, defaultOrigin, optional, isExtra, signal })
@@ -39,21 +40,21 @@ export async function readConfigurations(
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading
   }
-  // A first reading finds the signs of a client, which may be in any local module.
+  // A first pass looks for signs of which client is used. They may be in any local module.
   const first = new Map<string, Reading>()
-  for (const root of roots) first.set(root, await read(root, usual, false))
+  for (const root of roots) first.set(root, await read(root, defaultClient, false))
   const elsewhere = new Set([...first.values()].flatMap(({ needs }) => [...needs.clients]))
   const parents = await findSharedParents(tree, [...first.values()])
   const trees: CallTree[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) => kindOfFile(name)?.startsWith('terragrunt'))
-    const evident = BOTH_CLIENTS.filter((client) => reading.needs.clients.has(client))
+    const detected = BOTH_CLIENTS.filter((client) => reading.needs.clients.has(client))
     // Terragrunt runs whichever client is installed.
-    const guessed = new Set([usual, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
-    const clients = named.length > 0 ? named : evident.length > 0 ? evident : [...guessed]
+    const guessed = new Set([defaultClient, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
+    const clients = named.length > 0 ? named : detected.length > 0 ? detected : [...guessed]
     for (const [n, client] of clients.entries()) {
       const isGuess = n > 0 && named.length === 0
-      const isRead = client === usual && !isGuess && !parents.has(root)
+      const isRead = client === defaultClient && !isGuess && !parents.has(root)
       trees.push({ root, reading: isRead ? reading : await read(root, client, isGuess, parents.has(root)) })
     }
   }
@@ -61,7 +62,7 @@ export async function readConfigurations(
   return trees
 }
 
-function treeOf({ configuration, checkout }: WarmRequest): SourceTree {
+function buildSourceTree({ configuration, checkout }: WarmRequest): SourceTree {
   const texts = new Map(Object.entries(configuration).map(([path, text]) => [cleanPath(path), text]))
   const directories = new Set([''])
   for (const path of texts.keys()) {
@@ -91,7 +92,7 @@ async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional 
   }
 }
 
-/** Such a root cannot be initialized, and there is no other. */
+/** A root with a syntax error cannot be initialized, and the request has no other root. */
 function rejectSyntaxErrors(trees: readonly CallTree[]): void {
   const problems = trees.flatMap(({ reading }) => reading.needs.problems)
   const problem = problems.find(({ kind, optional }) => kind === 'syntax' && !optional)
@@ -100,7 +101,7 @@ function rejectSyntaxErrors(trees: readonly CallTree[]): void {
   throw new MirrorError('CONFIGURATION_FILE_INVALID', `${file}:${line}: ${reason}`, { file, line, reason })
 }
 
-/** Local modules may lie beside the root, as in `../modules/net/main.tf`. Paths are only names here; no file is opened. */
+/** Local modules may be outside the root, as in `../modules/net/main.tf`. Paths are only names: no file is opened. */
 function cleanPath(path: string): string {
   const clean = posix.normalize(path.replaceAll('\\', '/'))
   if (clean.startsWith('/') || clean.endsWith('/') || clean.endsWith('..') || /\p{Cc}/u.test(clean)) {

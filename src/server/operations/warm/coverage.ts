@@ -5,7 +5,7 @@ import type { JobCoverage, JobResult, NotCovered } from '../jobs/job.ts'
 import type { Refusal } from './outcomes.ts'
 import type { Gap, WantedItems } from './wanted-items.ts'
 
-/** The origin of items that the request names itself. */
+/** The source location of items that the request names directly. */
 export const NAMED: Origin = { file: '', line: 0, optional: false }
 
 /** The report is part of every event and listing of its job, so it must stay small. */
@@ -30,7 +30,7 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
   notPublished: 'Correct the address or the version, or skip its root with --exclude.',
 }
 
-/** Of two origins of one item, the one to report: a required one, else the first. */
+/** Picks which of an item's two source locations to report: a required one, or else the first. */
 export function strongerOrigin(earlier: Origin | undefined, later: Origin): Origin {
   if (earlier === undefined) return later
   const weakness = ({ isUnused, isExtra, optional }: Origin) =>
@@ -54,21 +54,21 @@ export class Coverage {
     for (const gap of notCovered) this.add(gap)
   }
 
-  /** Notes who needs an item, in case it fails. Returns the item. */
+  /** Records where an item is required, in case it fails. Returns the item. */
   need(item: string, origin: Origin): string {
     this.#origins.set(item, strongerOrigin(this.#origins.get(item), origin))
     return item
   }
 
   /**
-   * Makes `origin` the cause of the failure of an item, and returns the rejection. An optional origin cannot fail an item that
-   * a required one needs: then the rejection is only reported.
+   * Attributes an item's failure to the location `origin`, and returns the failure. An optional location cannot fail an
+   * item that a required location needs, so in that case the failure is only reported.
    */
-  blame(item: string, origin: Origin, refusal: Refusal): Refusal | undefined {
+  blame(item: string, origin: Origin, failure: Refusal): Refusal | undefined {
     if (origin.isExtra || (origin.optional && this.#origins.get(item)?.optional === false))
-      return void this.#addFailure(item, origin, refusal)
+      return void this.#addFailure(item, origin, failure)
     this.#origins.set(item, origin)
-    return refusal
+    return failure
   }
 
   /** `item` names the failed item of the job that stands for the problem, if there is one. */

@@ -39,7 +39,7 @@ export interface FetchingParts {
   readonly log: Log
 }
 
-/** Fetches the wanted items as clients do, and records the outcomes in a job. */
+/** Fetches the requested items as a client would, and records the outcomes in a job. */
 export class Fetching implements WarmWork {
   readonly coverage: Coverage
   readonly refs = new WarmedRefs()
@@ -75,10 +75,10 @@ export class Fetching implements WarmWork {
     return this.#job.each(items, work)
   }
 
-  refuse(item: string, refusal: Refusal): void {
+  refuse(item: string, failure: Refusal): void {
     // Only the first outcome of an item counts.
-    if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, refusal)
-    this.#job.settle(item, refusal)
+    if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, failure)
+    this.#job.settle(item, failure)
   }
 
   async repository(address: RepositoryAddress): Promise<boolean> {
@@ -115,11 +115,11 @@ export class Fetching implements WarmWork {
 
   async packages(packages: readonly WarmPackage[]): Promise<void> {
     this.#job.add(packages.map(({ name }) => ({ item: name })))
-    const open = packages.filter(({ name }) => !this.#job.settled.has(name))
-    const disputed: (() => Promise<void>)[] = []
-    await this.#job.each(open, (wanted) => this.#fetch(wanted, disputed))
+    const pending = packages.filter(({ name }) => !this.#job.settled.has(name))
+    const deferred: (() => Promise<void>)[] = []
+    await this.#job.each(pending, (wanted) => this.#fetch(wanted, deferred))
     // Only now are the hashes of all requested platforms known.
-    await this.#job.each(disputed, (settle) => settle())
+    await this.#job.each(deferred, (settle) => settle())
   }
 
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
@@ -143,8 +143,8 @@ export class Fetching implements WarmWork {
     this.#job.settle(name, reason === undefined ? result : { ...result, reason })
   }
 
-  /** If a lock file does not accept the package, its outcome is left to a function in `disputed`. */
-  async #fetch(wanted: WarmPackage, disputed: (() => Promise<void>)[]): Promise<void> {
+  /** If a lock file rejects the package, a callback added to `deferred` decides its outcome later. */
+  async #fetch(wanted: WarmPackage, deferred: (() => Promise<void>)[]): Promise<void> {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
     await orRefuse(this, name, async () => {
@@ -155,12 +155,12 @@ export class Fetching implements WarmWork {
       })
       const hashAll = () => untilAborted(providers.hashArchive(value), this.signal)
       const result: JobResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
-      const rejection = await findRejection(locks, value.digest, hashAll)
-      if (rejection === undefined) return await this.#settle(name, result)
-      disputed.push(() =>
+      const mismatch = await findRejection(locks, value.digest, hashAll)
+      if (mismatch === undefined) return await this.#settle(name, result)
+      deferred.push(() =>
         orRefuse(this, name, async () => {
           const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
-          const conflict = explainRejection(wanted, rejection, { published, work: this })
+          const conflict = explainRejection(wanted, mismatch, { published, work: this })
           if (conflict === undefined) await this.#settle(name, result)
           else this.refuse(name, conflict)
         }),

@@ -18,10 +18,10 @@ export interface Rejection<T extends Hashed = Lock> {
 }
 
 /**
- * Finds the lock files that do not accept an archive; undefined if all of them do. The rule is Terraform's: one common
- * hash is enough, and a lock without hashes accepts everything. `hashAll` returns all hashes of the archive; it is called
- * only if the digest alone cannot decide. Without it, a lock that has an `h1:` hash accepts the archive.
- * @throws what `hashAll` throws
+ * Finds the lock files that reject an archive, or returns undefined if none does. As in Terraform, one matching hash is
+ * enough, and a lock without hashes accepts everything. `hashAll` returns all hashes of the archive, and is called only
+ * if the digest alone cannot decide. Without `hashAll`, a lock that has an `h1:` hash accepts the archive.
+ * @throws any error from `hashAll`
  */
 export async function findRejection<T extends Hashed>(
   locks: readonly T[],
@@ -29,18 +29,18 @@ export async function findRejection<T extends Hashed>(
   hashAll?: () => Promise<readonly PackageHash[]>,
 ): Promise<Rejection<T> | undefined> {
   const zip = [zipHash(digest)]
-  const undecided = locks.filter((lock) => !agrees(lock, zip))
+  const undecided = locks.filter((lock) => !acceptsHashes(lock, zip))
   if (undecided.length === 0) return undefined
   const hashes = (await hashAll?.()) ?? zip
   const rejecting = undecided.filter(
-    (lock) => !agrees(lock, hashes) && (hashAll !== undefined || hashesOf(lock, 'h1:').length === 0),
+    (lock) => !acceptsHashes(lock, hashes) && (hashAll !== undefined || hashesOf(lock, 'h1:').length === 0),
   )
   return rejecting.length === 0 ? undefined : { locks: rejecting, hashes }
 }
 
 /**
- * Tells lock files that only lack the platform of a package from those that contradict the origin. The former become
- * entries of the coverage report. Returns the rejection for the first of the latter.
+ * Adds lock files that only lack the package's platform to the coverage report. If a lock file contradicts the origin,
+ * returns the failure for the first such file.
  */
 export function explainRejection(
   { name, id }: WarmPackage,
@@ -82,7 +82,7 @@ function mayBeOfOtherPlatforms(lock: Lock, published: readonly PublishedFile[]):
   return unexplained('zh:') === 0 && unexplained('h1:') <= unhashed
 }
 
-function agrees(lock: Hashed, hashes: readonly PackageHash[]): boolean {
+function acceptsHashes(lock: Hashed, hashes: readonly PackageHash[]): boolean {
   const known = hashesOf(lock)
   return known.length === 0 || hashes.some((hash) => known.includes(hash))
 }

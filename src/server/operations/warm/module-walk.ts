@@ -45,7 +45,7 @@ export interface ModuleWalkParts {
   readonly isOwnHost?: (host: string) => boolean
 }
 
-/** One call to visit. Like clients, the walk visits every call, because its arguments can change what the module calls. */
+/** One call to visit. Like clients, the walk visits every call, because arguments can change what a module calls. */
 interface Step {
   readonly reading: Reading
   readonly providers: TreeProviders
@@ -83,14 +83,17 @@ export class ModuleWalk {
     this.#needsLfs = needsLfs
   }
 
-  /** Handles the modules of all trees, and returns the providers of each. @throws the reason of the signal of the work */
+  /**
+   * Processes the modules of all trees, and returns each tree's providers.
+   * @throws the reason of `work.signal`
+   */
   async walk(trees: readonly CallTree[]): Promise<TreeProviders[]> {
     const growing = trees.map((tree) => ({ tree, providers: new TreeProviders(tree.reading.client, 'root' in tree) }))
     let steps = growing.flatMap(({ tree, providers }): Step[] => {
       const caller = { reading: tree.reading, providers, chain: [] }
       if ('module' in tree) return [{ ...caller, target: tree.module, origin: NAMED, follow: readModule }]
       this.#failInvalid(tree)
-      return this.#take(tree.reading.needs, caller)
+      return this.#collectRequirements(tree.reading.needs, caller)
     })
     while (steps.length > 0) {
       const next: Step[][] = []
@@ -101,8 +104,8 @@ export class ModuleWalk {
   }
 
   /**
-   * What clients reject in a root or its local modules is a failed item of the job. So is what cannot be worked out in their
-   * `.tf` and `.tofu` files, because scripts rely on the exit code before they export.
+   * Fails a job item for each problem that clients would reject in a root or its local modules. Values that cannot be
+   * evaluated in their `.tf` and `.tofu` files fail too, because scripts rely on the exit code before they export.
    */
   #failInvalid({ root, reading }: Extract<CallTree, { root: string }>): void {
     for (const problem of reading.needs.problems) {
@@ -115,7 +118,7 @@ export class ModuleWalk {
     }
   }
 
-  /** Handles one call, and returns the calls of what it leads to. */
+  /** Processes one call, and returns the calls that the called module makes. */
   async #visit(step: Step): Promise<Step[]> {
     const { target, origin, chain } = step
     const name = nameOf(target)
@@ -125,7 +128,7 @@ export class ModuleWalk {
       if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL })
       return []
     }
-    if (chain.length >= MAX_DEPTH) return this.#refuse(name, origin, tooDeep)
+    if (chain.length >= MAX_DEPTH) return this.#fail(name, origin, tooDeep)
     return await ('wanted' in target ? this.#visitModule(step, target) : this.#visitRepository(step, target))
   }
 
@@ -140,14 +143,14 @@ export class ModuleWalk {
     const name = work.coverage.need(formatModuleName({ address, version }), step.origin)
     const record = await once(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined || !this.#follows) return []
-    const place = work.coverage.need(`${name} //${subfolder ?? ''}`, step.origin)
-    const next = await orRefuse(work, place, async () => {
+    const location = work.coverage.need(`${name} //${subfolder ?? ''}`, step.origin)
+    const next = await orRefuse(work, location, async () => {
       const files = await once(this.#modules, name, () => calls.open(record))
-      if (!files) return this.#refuse(place, step.origin, unreadable)
+      if (!files) return this.#fail(location, step.origin, unreadable)
       const { tree, published } = files
       const path = joinPath(files.path, subfolder ?? '')
       if (path !== files.path && (await tree.files.list(path)) === undefined)
-        return this.#refuse(place, step.origin, noDirectory(path))
+        return this.#fail(location, step.origin, noDirectory(path))
       const found: Step[][] = []
       for (const each of subfolder === undefined ? published : [path])
         found.push(await this.#read(step, { tree, path: each }))
@@ -162,22 +165,22 @@ export class ModuleWalk {
     const work = this.#work
     if (!repositories?.isAllowed(address)) {
       const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
-      return this.#refuse(source, step.origin, notMirrored(`a git repository, ${why}`))
+      return this.#fail(source, step.origin, notMirrored(`a git repository, ${why}`))
     }
     const name = work.coverage.need(formatRepositoryAddress(address), step.origin)
     if (!(await once(this.#cloned, name, () => work.repository(address)))) return []
-    const place = work.coverage.need(nameOf(repository), step.origin)
+    const location = work.coverage.need(nameOf(repository), step.origin)
     const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
-    const next = await orRefuse(work, place, async () => {
+    const next = await orRefuse(work, location, async () => {
       const { tree, submodules } = await this.#openCommit(repositories, repository, step.origin)
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
-      const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
+      const steps = submodules.flatMap((each) => this.#toSteps(call(each), asCaller(step)))
       if (!this.#follows || subfolder === undefined) return steps
       const path = joinPath('', subfolder)
       const inSubmodule = tree.files.submoduleSource?.(path)
       if (inSubmodule !== undefined)
-        return [...steps, ...this.#stepOf({ ...call(inSubmodule), follow: step.follow }, below(step))]
-      if ((await tree.files.list(path)) === undefined) return this.#refuse(place, step.origin, noDirectory(path))
+        return [...steps, ...this.#toSteps({ ...call(inSubmodule), follow: step.follow }, asCaller(step))]
+      if ((await tree.files.list(path)) === undefined) return this.#fail(location, step.origin, noDirectory(path))
       return [...steps, ...(await this.#read(step, { tree, path }))]
     })
     return next ?? []
@@ -214,38 +217,38 @@ export class ModuleWalk {
   }
 
   async #read(step: Step, directory: Directory): Promise<Step[]> {
-    const needs = new Needs()
-    await step.follow(directory, { ...step.reading, needs, optional: step.origin.optional })
-    return this.#take(needs, below(step))
+    const requirements = new Needs()
+    await step.follow(directory, { ...step.reading, needs: requirements, optional: step.origin.optional })
+    return this.#collectRequirements(requirements, asCaller(step))
   }
 
-  #take(needs: Needs, caller: Caller): Step[] {
-    for (const problem of needs.problems) {
+  #collectRequirements(requirements: Needs, caller: Caller): Step[] {
+    for (const problem of requirements.problems) {
       if (problem.directHost === undefined || !this.#parts.isOwnHost?.(problem.directHost))
         this.#work.coverage.addProblem(problem)
     }
-    caller.providers.add(needs)
-    const separate = needs.separate.flatMap((each) => {
+    caller.providers.add(requirements)
+    const separate = requirements.separate.flatMap((each) => {
       const providers = new TreeProviders(caller.reading.client, true)
       this.#separate.push(providers)
-      return this.#take({ ...each, problems: [] }, { ...caller, providers })
+      return this.#collectRequirements({ ...each, problems: [] }, { ...caller, providers })
     })
-    return [...needs.calls.flatMap((call) => this.#stepOf(call, caller)), ...separate]
+    return [...requirements.calls.flatMap((call) => this.#toSteps(call, caller)), ...separate]
   }
 
   /** A call without `follow` is a git submodule. */
-  #stepOf(
+  #toSteps(
     { source, version, follow, ...origin }: Omit<RemoteCall, 'follow'> & Partial<RemoteCall>,
     caller: Caller,
   ): Step[] {
     const found = findTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
-    if ('outcome' in found) return this.#refuse(showSource(source), origin, found)
+    if ('outcome' in found) return this.#fail(showSource(source), origin, found)
     const target = 'wanted' in found ? found : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: readModule }]
   }
 
-  /** The repository that git gets from this mirror for a source. Reports a source for which git does not use the mirror. */
+  /** Returns the repository that git gets from this mirror for a source. Reports a source that bypasses the mirror. */
   #route(repository: WantedRepository, source: string, { file, line, isExtra }: Origin): WantedRepository {
     const hosts = this.#parts.repositories?.hosts() ?? {}
     const address = routeGitSource(hosts, source)
@@ -262,8 +265,8 @@ export class ModuleWalk {
     return repository
   }
 
-  #refuse(item: string, origin: Origin, refusal: Refusal): Step[] {
-    this.#work.refuse(this.#work.coverage.need(item, origin), refusal)
+  #fail(item: string, origin: Origin, failure: Refusal): Step[] {
+    this.#work.refuse(this.#work.coverage.need(item, origin), failure)
     return []
   }
 }
@@ -276,11 +279,11 @@ function noDirectory(path: string): Refusal {
   return { outcome: 'failed', reason, code: 'MODULE_INVALID' }
 }
 
-function below({ reading, providers, chain, target }: Step): Caller {
+function asCaller({ reading, providers, chain, target }: Step): Caller {
   return { reading, providers, chain: [...chain, keyOf(target)] }
 }
 
-/** The name of a module before its version is chosen, or of a place in a repository. */
+/** The name of a module before its version is chosen, or of a ref and directory in a repository. */
 function nameOf(target: Step['target']): string {
   if ('wanted' in target) return `${formatModuleAddress(target.address)} ${target.wanted.text}`
   const { address, ref = 'HEAD', subfolder } = target

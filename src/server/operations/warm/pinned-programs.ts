@@ -4,7 +4,7 @@ import { describeInvalidPin, parseVersionFile } from '../../../terraform/protoco
 import type { WantedItems, WantedProvider } from './wanted-items.ts'
 import { wantedByAll } from './wanted-version.ts'
 
-/** Adds the programs that version files among `files` pin. They are best effort, because the configuration works without them. */
+/** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
 export function addPinnedPrograms(
   wanted: WantedItems,
   files: Readonly<Record<string, string>>,

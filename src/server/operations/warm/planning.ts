@@ -20,7 +20,7 @@ import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
 import { WarmedRefs } from './warmed-refs.ts'
 
 /** Items that are looked up in parallel. */
-const AT_ONCE = 4
+const CONCURRENCY = 4
 
 /** The result of a dry run. `bytes` is the sum of the known sizes of all items to fetch. */
 export interface WarmPlan {
@@ -44,7 +44,7 @@ export interface PlanningParts {
   readonly limitMs: number
 }
 
-/** Looks up the wanted items without downloading archives. */
+/** Runs a dry run: looks up the requested items without downloading archives. */
 export class Planning implements WarmWork {
   readonly signal: AbortSignal
   readonly log: Log
@@ -82,12 +82,12 @@ export class Planning implements WarmWork {
   }
 
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(withPauses(items), { atOnce: AT_ONCE, signal: this.signal }, work)
+    return each(withPauses(items), { atOnce: CONCURRENCY, signal: this.signal }, work)
   }
 
-  refuse(item: string, refusal: Refusal): void {
-    const { outcome, reason } = refusal
-    if (!this.#items.has(item)) this.#failures.set(item, refusal)
+  refuse(item: string, failure: Refusal): void {
+    const { outcome, reason } = failure
+    if (!this.#items.has(item)) this.#failures.set(item, failure)
     this.#put({ item, outcome, ...(reason === undefined ? {} : { reason }) })
   }
 
@@ -109,21 +109,21 @@ export class Planning implements WarmWork {
   }
 
   async packages(packages: readonly WarmPackage[]): Promise<void> {
-    await this.each(packages, (wanted) => orRefuse(this, wanted.name, () => this.#look(wanted)))
+    await this.each(packages, (wanted) => orRefuse(this, wanted.name, () => this.#lookUpPackage(wanted)))
     // The order of the request, not the order in which the look-ups ended.
     for (const { name } of packages) this.#moveToEnd(name)
   }
 
-  async #look(wanted: WarmPackage): Promise<void> {
+  async #lookUpPackage(wanted: WarmPackage): Promise<void> {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
     const cached = await providers.findArchive(view, id)
     const digest = cached?.digest ?? (await providers.getArchiveDigest(view, id, originCall(this.signal)))
     const hashAll = cached && (() => untilAborted(providers.hashArchive(cached), this.signal))
-    const rejection = await findRejection(locks, digest, hashAll)
-    if (rejection !== undefined) {
+    const mismatch = await findRejection(locks, digest, hashAll)
+    if (mismatch !== undefined) {
       const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
-      const conflict = explainRejection(wanted, rejection, { published, work: this })
+      const conflict = explainRejection(wanted, mismatch, { published, work: this })
       if (conflict !== undefined) return this.refuse(name, conflict)
     }
     this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })

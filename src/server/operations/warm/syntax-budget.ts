@@ -12,14 +12,14 @@ const LARGE_NODES = 200_000
 /** Commands wait a minute for a response. */
 const WAIT_MS = 30_000
 
-/** The memory for parsed files that all requests in progress share. Running jobs are limited by their number instead. */
+/** Limits the memory for parsed files across all requests in progress. Running jobs are limited by count instead. */
 export class SyntaxBudget {
   readonly #budget = new Budget({ name: 'the parsed files of warm requests', total: TOTAL_NODES, maxWaitMs: WAIT_MS })
 
   /**
-   * Runs `work` once the files of the request fit, even if they have a node for each character. When it calls `onParsed`,
-   * the share shrinks to what the files have in fact. It grows with each module that is read afterward.
-   * @throws MirrorError `OVERLOADED`; the reason of the signal; what `work` throws
+   * Runs `work` once the request's files fit, assuming one syntax node per character. When `work` calls `onParsed`, the
+   * share shrinks to the actual node count. It grows with each module that is read afterward.
+   * @throws MirrorError `OVERLOADED`, the signal's reason, or any error from `work`
    */
   async run<T>(request: WarmRequest, signal: AbortSignal, work: (onParsed: () => void) => Promise<T>): Promise<T> {
     let reserved = Object.values(request.configuration).reduce((sum, text) => sum + text.length, 0)

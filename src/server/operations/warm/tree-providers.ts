@@ -29,12 +29,12 @@ export class TreeProviders {
     this.isRoot = isRoot
   }
 
-  /** Adds the needs of directories that are always used together. */
+  /** Adds the requirements of directories that are always used together. */
   add({ providers, locked }: Needs): void {
     this.#written.push(...locked)
-    for (const [name, alike] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
-      const together = [...new Set(alike.flatMap(({ constraint }) => constraint ?? []))].join(', ')
-      for (const each of alike) {
+    for (const [name, group] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
+      const together = [...new Set(group.flatMap(({ constraint }) => constraint ?? []))].join(', ')
+      for (const each of group) {
         const known = this.#required.get(name)
         const constraints = known?.constraints ?? new Set()
         if (together !== '') constraints.add(together)
@@ -44,8 +44,8 @@ export class TreeProviders {
   }
 
   /**
-   * The entries of the lock file that the client may install. Those that no module requires count too, because the state can need
-   * them. If the client is certain, that does not go for the registry of the other client.
+   * The lock file entries that the client may install. Entries that no module requires count too, because the state may
+   * need them. With `isClientCertain`, such entries are left out if they are from the other client's registry.
    */
   locked({ isClientCertain = false } = {}): Lock[] {
     const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
@@ -71,7 +71,9 @@ export class TreeProviders {
     })
   }
 
-  /** The providers whose version must be chosen. As for clients, a locked version counts if it satisfies every constraint. */
+  /**
+   * The providers whose version must be chosen. As in clients, a locked version is used if it meets all constraints.
+   */
   unlocked(): RequiredProvider[] {
     const locked = this.locked()
     return [...this.#required].flatMap(([name, { address, constraints, origin }]) => {

@@ -56,8 +56,9 @@ export class VersionChoice {
   }
 
   /**
-   * The version of a provider that Terraform would choose.
-   * @throws MirrorError `VERSION_NOT_FOUND`, whose message names the newest version; `NOT_CACHED` if sealed; as `Providers.listVersions`
+   * Returns the provider version that Terraform would choose.
+   * @throws MirrorError `VERSION_NOT_FOUND` with the newest version in its message, `NOT_CACHED` if sealed, or any
+   *   error from `listVersions`
    */
   async provider(address: ProviderAddress, wanted: WantedVersion, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
@@ -65,7 +66,7 @@ export class VersionChoice {
     return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching, work)
   }
 
-  /** The same for a module. @throws MirrorError likewise; as `Modules.listVersions` */
+  /** Like `provider`, for a module, and with the same errors. */
   async module({ address, wanted }: WantedModule, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
       this.#parts.modules.listVersions(view, address, { ...originCall(work.signal), listedSince })

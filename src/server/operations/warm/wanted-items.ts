@@ -41,9 +41,9 @@ export interface WantedRepository {
   readonly subfolder: string | undefined
 }
 
-/** A root configuration or a single module, for one client. A client uses one version of each provider for the whole tree. */
+/** A root configuration or single module, for one client. The whole tree uses one version of each provider. */
 export type CallTree =
-  /** `reading` has the needs of the root and its local modules. */
+  /** `reading` has the requirements of the root and its local modules. */
   | { readonly reading: Reading; readonly root: string }
   | { readonly reading: Reading; readonly module: WantedModule | WantedRepository }
 

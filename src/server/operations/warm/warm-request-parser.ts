@@ -31,10 +31,10 @@ import { clientsOf, type WarmRequest } from './warm-request.ts'
 const DEFAULT_PLATFORMS: Platforms = [{ os: 'linux', arch: 'amd64' }]
 
 /**
- * Parses a warm request with all its files, until `signal` aborts. `defaultOrigin` is the host of addresses without one,
- * except in files and if the request names the client.
- * @throws MirrorError `REQUEST_INVALID` with every invalid address, constraint and platform;
- *   `CONFIGURATION_FILE_INVALID` with file, line and reason for what Terraform would reject
+ * Parses a warm request and all its files, until `signal` aborts. `defaultOrigin` is the host of addresses without one,
+ * except in files or if the request names the client.
+ * @throws MirrorError `REQUEST_INVALID` with every invalid address, constraint and platform, or
+ *   `CONFIGURATION_FILE_INVALID` with the file, line and reason if Terraform would reject a file
  */
 export async function parseWarmRequest(
   request: WarmRequest,
@@ -42,19 +42,19 @@ export async function parseWarmRequest(
   signal: AbortSignal,
 ): Promise<WantedItems> {
   const problems: string[] = []
-  const attempt = <T>(place: string, parse: () => T): T[] => {
+  const attempt = <T>(field: string, parse: () => T): T[] => {
     try {
       return [parse()]
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      problems.push(`${place}: ${error.message}`)
+      problems.push(`${field}: ${error.message}`)
       return []
     }
   }
   const all = attempt('platforms', () => parsePlatforms(request.platforms))[0] ?? DEFAULT_PLATFORMS
   const clients = clientsOf(request)
-  const attemptAll = async <T, U>(place: string, items: readonly T[], parse: (item: T) => U): Promise<U[]> =>
-    (await Array.fromAsync(withPauses(items), (each, n) => attempt(`${place}.${n}`, () => parse(each)))).flat()
+  const attemptAll = async <T, U>(field: string, items: readonly T[], parse: (item: T) => U): Promise<U[]> =>
+    (await Array.fromAsync(withPauses(items), (each, n) => attempt(`${field}.${n}`, () => parse(each)))).flat()
   const named = await Array.fromAsync(clients.length === 0 ? [undefined] : clients, async (client) => {
     const registry = client === undefined ? defaultOrigin : DEFAULT_REGISTRIES[client]
     const providers = await attemptAll('providers', request.providers, (each) => parseProvider(each, all, registry))
@@ -112,7 +112,7 @@ function parseProvider(
   defaultOrigin: Hostname,
 ): WantedProvider {
   const { kind, address } = parseItemAddress(source, defaultOrigin)
-  if (kind !== 'provider') throw notA('provider', source)
+  if (kind !== 'provider') throw wrongAddressKindError('provider', source)
   return {
     address,
     wanted: parseWantedVersion(version, 'provider'),
@@ -126,12 +126,12 @@ function parseModule(
 ): WantedModule | WantedRepository {
   if (isRepositoryName(source)) {
     const call = findRepository(source)
-    if (call === undefined) throw notA('git repository', source)
+    if (call === undefined) throw wrongAddressKindError('git repository', source)
     return version === 'latest' ? call : { ...call, ref: version }
   }
   const [name = '', ...directories] = source.split('//')
   const { kind, address } = parseItemAddress(name, defaultOrigin)
-  if (kind !== 'module') throw notA('registry module', source)
+  if (kind !== 'module') throw wrongAddressKindError('registry module', source)
   return {
     address,
     wanted: parseWantedVersion(version, 'module'),
@@ -145,14 +145,13 @@ function parsePlatforms(texts: readonly string[]): Platforms {
   return [...new Set(texts)].map(parsePlatform)
 }
 
-/** Drops duplicates. */
 function distinctModules(modules: readonly (WantedModule | WantedRepository)[]): (WantedModule | WantedRepository)[] {
   const key = ({ address, wanted, subfolder }: WantedModule): string =>
     `${formatModuleAddress(address)} ${wanted.text} ${subfolder ?? '*'}`
   return [...new Map(modules.map((module) => ['wanted' in module ? key(module) : module, module])).values()]
 }
 
-function notA(what: string, source: string): MirrorError {
+function wrongAddressKindError(what: string, source: string): MirrorError {
   const input = redactInput(source)
   const reason = `expected a ${what}`
   return new MirrorError('INVALID_ADDRESS', `${reason}: ${JSON.stringify(input)}`, { input, reason })

@@ -27,31 +27,31 @@ interface Choice extends RequiredProvider {
   readonly platforms: Platforms
 }
 
-/** Does `work` for every wanted item: first modules and what they call, then provider packages. */
+/** Applies `work` to every requested item: first modules and their dependencies, then provider packages. */
 export async function walkWanted(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts): Promise<void> {
   await new WarmWalk(wanted, work, parts).run()
 }
 
 class WarmWalk {
-  readonly #wanted: WantedItems
+  readonly #request: WantedItems
   readonly #work: WarmWork
   readonly #parts: WarmWalkParts
   readonly #packages = new Map<string, { id: PackageId; locks: Lock[] }>()
 
   constructor(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts) {
-    this.#wanted = wanted
+    this.#request = wanted
     this.#work = work
     this.#parts = parts
   }
 
   async run(): Promise<void> {
-    const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#wanted
-    for (const { item, file, reason } of this.#wanted.notCovered)
+    const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#request
+    for (const { item, file, reason } of this.#request.notCovered)
       if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
     const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(trees)
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
-    await this.#work.each(locks, (lock) => this.#want({ ...lock, platforms, origin: lock }, lock))
+    await this.#work.each(locks, (lock) => this.#addPackages({ ...lock, platforms, origin: lock }, lock))
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
   }
@@ -59,9 +59,9 @@ class WarmWalk {
   /** A root has a tree for each client and each outcome of unknown conditions, so one tree that fits is enough. */
   #reportOutdatedLocks(trees: readonly TreeProviders[]): void {
     const checks = trees.flatMap((tree) => tree.checkLocks())
-    for (const alike of Map.groupBy(checks, ({ lock }) => `${lock.file}:${lock.line}`).values()) {
-      if (alike.some(({ isSatisfied }) => isSatisfied)) continue
-      for (const { lock, wanted } of alike.slice(0, 1)) {
+    for (const group of Map.groupBy(checks, ({ lock }) => `${lock.file}:${lock.line}`).values()) {
+      if (group.some(({ isSatisfied }) => isSatisfied)) continue
+      for (const { lock, wanted } of group.slice(0, 1)) {
         const reason = `init fails without -upgrade: ${formatReleaseName(lock)} is locked, but the configuration requires ${wanted.text}`
         const remedy =
           'Run init -upgrade to update the lock file, or pass --env TF_CLI_ARGS_init=-upgrade if init always gets that option.'
@@ -70,7 +70,7 @@ class WarmWalk {
           line: lock.line,
           reason,
           remedy,
-          isExtra: alike.every(({ lock }) => lock.isExtra),
+          isExtra: group.every(({ lock }) => lock.isExtra),
         })
       }
     }
@@ -78,7 +78,7 @@ class WarmWalk {
 
   /** The distinct provider requirements of the whole request. */
   #choices(trees: readonly TreeProviders[]): Iterable<Choice> {
-    const { providers, platforms } = this.#wanted
+    const { providers, platforms } = this.#request
     const choices = new Map<string, Choice>()
     const add = (choice: Choice): void => {
       const texts = choice.wanted.map(({ text }) => text).sort()
@@ -102,16 +102,16 @@ class WarmWalk {
     if (separately) {
       const version = await choice.provider(address, all, this.#work).catch(() => undefined)
       signal.throwIfAborted()
-      if (version !== undefined) return await this.#want({ ...provider, version })
+      if (version !== undefined) return await this.#addPackages({ ...provider, version })
     }
     for (const each of separately ? wanted : [all]) {
       const name = coverage.need(`${formatProviderAddress(address)} ${each.text}`, origin)
       const version = await orRefuse(this.#work, name, () => choice.provider(address, each, this.#work))
-      if (version !== undefined) await this.#want({ ...provider, version })
+      if (version !== undefined) await this.#addPackages({ ...provider, version })
     }
   }
 
-  async #want(
+  async #addPackages(
     {
       address,
       version,
@@ -123,7 +123,9 @@ class WarmWalk {
     const { coverage } = this.#work
     const name = coverage.need(formatReleaseName({ address, version }), origin)
     const chosen =
-      platforms === 'all' ? await orRefuse(this.#work, name, () => this.#published({ address, version })) : platforms
+      platforms === 'all'
+        ? await orRefuse(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
+        : platforms
     for (const platform of chosen ?? []) {
       const item = coverage.need(`${name} ${formatPlatform(platform)}`, origin)
       const wanted = this.#packages.get(item) ?? { id: { address, version, platform }, locks: [] }
@@ -132,7 +134,7 @@ class WarmWalk {
     }
   }
 
-  async #published(id: ReleaseId): Promise<Platform[]> {
+  async #listPublishedPlatforms(id: ReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
     const call = () => originCall(this.#work.signal)
     let listed = await providers.listPackages(view, id, call())

@@ -9,9 +9,9 @@ import { type Refusal, refusalOf } from './outcomes.ts'
 import type { Lock } from './wanted-items.ts'
 import type { WarmedRefs } from './warmed-refs.ts'
 
-/** No one waits for a job as for a response. */
+/** A job can wait much longer than a client request. */
 const RATE_LIMIT_MS = 3_600_000
-/** As long as an origin may take for a document by default. */
+/** The default time limit for an origin's metadata response. */
 const SLOW_MS = 60_000
 
 /** A provider package, and the lock files that must accept it. */
@@ -21,7 +21,7 @@ export interface WarmPackage {
   readonly locks: readonly Lock[]
 }
 
-/** What to do with each wanted item: a job fetches it, a dry run only looks it up. */
+/** What to do with each requested item: a job fetches it, and a dry run only looks it up. */
 export interface WarmWork {
   /** Aborts all work. */
   readonly signal: AbortSignal
@@ -33,7 +33,7 @@ export interface WarmWork {
   /** Does `work` for each item, a few at a time. @throws what `work` throws; the reason of the signal */
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void>
   /** Records why an item cannot be cached. */
-  refuse(item: string, refusal: Refusal): void
+  refuse(item: string, failure: Refusal): void
   /** Handles a git repository that this mirror serves. Returns true if it is cached afterwards. */
   repository(address: RepositoryAddress): Promise<boolean>
   /** Handles a module version. Returns its record if it is cached afterwards, so that its calls can be read. */
@@ -43,9 +43,9 @@ export interface WarmWork {
 }
 
 /**
- * Returns the result of `action`, which is repeated while the origin is slow or limits requests. If it fails, it refuses `item`
- * and returns undefined.
- * @throws the reason of the signal of the work
+ * Runs `action`, and retries while the origin is slow or rate-limited. If it fails, records the failure for `item` and
+ * returns undefined.
+ * @throws the reason of `work.signal`
  */
 export async function orRefuse<T>(work: WarmWork, item: string, action: () => Promise<T>): Promise<T | undefined> {
   if (work.timeUp !== undefined) {

@@ -62,7 +62,7 @@ export interface WarmParts {
  */
 export class Warm {
   readonly #parts: WarmParts
-  readonly #syntax = new SyntaxBudget()
+  readonly #memoryBudget = new SyntaxBudget()
   /** The job kind `warm`. */
   readonly kind: JobKind<WarmRequest>
 
@@ -77,28 +77,28 @@ export class Warm {
   }
 
   /**
-   * What a job with this request would fetch. Reads documents of origins, but downloads nothing. Items that it cannot look up
-   * within a minute are `failed`, with that reason.
-   * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`; the reason of the signal
+   * Lists what a job with this request would fetch. Requests metadata from origins, but downloads no archives. Items
+   * that cannot be looked up within a minute are `failed`, with that reason.
+   * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`, or the signal's reason
    */
   plan(request: WarmRequest, signal: AbortSignal): Promise<WarmPlan> {
-    return this.#syntax.run(request, signal, async (onParsed) => {
-      const wanted = await this.#parse(request, signal)
+    return this.#memoryBudget.run(request, signal, async (onParsed) => {
+      const parsed = await this.#parse(request, signal)
       onParsed()
-      return await this.#plan(wanted, signal)
+      return await this.#plan(parsed, signal)
     })
   }
 
-  async #plan(wanted: WantedItems, signal: AbortSignal): Promise<WarmPlan> {
+  async #plan(parsed: WantedItems, signal: AbortSignal): Promise<WarmPlan> {
     const { planLimitMs: limitMs = PLAN_MS } = this.#parts
-    const planning = new Planning(
-      { ...this.#parts, follows: wanted.followModules, limitMs },
+    const planner = new Planning(
+      { ...this.#parts, follows: parsed.followModules, limitMs },
       signal,
-      new Coverage(wanted),
+      new Coverage(parsed),
     )
-    await this.#walk(wanted, planning)
+    await this.#walk(parsed, planner)
     const items: PlannedItem[] = []
-    const { plan } = planning
+    const { plan } = planner
     for await (const planned of withPauses(plan.items)) {
       const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'
       const reason = isAvailable ? await this.#parts.findHiding?.(planned.item, { asksOrigin: false }) : undefined
@@ -112,32 +112,32 @@ export class Warm {
     const hasSeveral = (request.configurationRoots?.length ?? 1) > 1
     const checked = hasSeveral ? { ...request, configurationRoots: [] } : request
     const signal = AbortSignal.timeout(CHECK_MS)
-    await this.#syntax.run(checked, signal, async () => void (await this.#parse(checked, signal)))
+    await this.#memoryBudget.run(checked, signal, async () => void (await this.#parse(checked, signal)))
   }
 
   async #run(request: WarmRequest, job: JobContext): Promise<void> {
-    const wanted = await this.#parse(request, job.signal)
-    const fetching = new Fetching(job, this.#parts, new Coverage(wanted))
-    await this.#walk(wanted, fetching)
-    await fetching.checkAll()
-    for (const [item, refs] of fetching.refs.byItem()) job.recordRefs(item, refs)
-    job.report(fetching.coverage.report(fetching.failures))
+    const parsed = await this.#parse(request, job.signal)
+    const fetcher = new Fetching(job, this.#parts, new Coverage(parsed))
+    await this.#walk(parsed, fetcher)
+    await fetcher.checkAll()
+    for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
+    job.report(fetcher.coverage.report(fetcher.failures))
     if (request.pin === undefined) return
     // As part of the job, the pin survives a restart, and exists as soon as the job is done.
     job.signal.throwIfAborted()
     await this.#parts.pinSets?.putResult(request.pin, job.snapshot())
     // A purge may have removed an item just before it was pinned.
-    await fetching.checkAll()
-    job.report(fetching.coverage.report(fetching.failures))
+    await fetcher.checkAll()
+    job.report(fetcher.coverage.report(fetcher.failures))
   }
 
   async #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
     const { defaultOrigin, view, impliesPrograms = false } = this.#parts
-    const wanted = await parseWarmRequest(request, defaultOrigin, signal)
-    return view.servesPrograms?.() ? addPinnedPrograms(wanted, request.configuration, impliesPrograms) : wanted
+    const parsed = await parseWarmRequest(request, defaultOrigin, signal)
+    return view.servesPrograms?.() ? addPinnedPrograms(parsed, request.configuration, impliesPrograms) : parsed
   }
 
-  #walk(wanted: WantedItems, work: WarmWork): Promise<void> {
-    return walkWanted(wanted, work, { ...this.#parts, choice: new VersionChoice(this.#parts) })
+  #walk(parsed: WantedItems, work: WarmWork): Promise<void> {
+    return walkWanted(parsed, work, { ...this.#parts, choice: new VersionChoice(this.#parts) })
   }
 }

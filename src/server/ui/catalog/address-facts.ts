@@ -62,7 +62,7 @@ export function cachedFact({ items: all }: CachedAddress, versions: readonly Cat
   return html`${cached < versions.length && `${cached} of `}${formatCount(versions.length, 'version')} ${size > 0 && html`<small>${formatSize(size)}</small>`}`
 }
 
-/** The versions to list: the cached, in-house and waiting ones, or with `?all=1` all of them. `footer` leads to the others. */
+/** Lists the cached, in-house and waiting versions, or all versions with `?all=1`. `footer` links to the rest. */
 export function listVersions({ url }: CatalogVisit, versions: readonly CatalogVersion[]) {
   const showsAll = url.searchParams.has('all')
   const few = versions.filter(({ items, availableAt }) => items.length > 0 || availableAt !== undefined)

@@ -21,7 +21,7 @@ import type { CatalogVisit } from './catalog-visit.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 
-/** A provider or program: its snippet and signer, which version is cached for which platform, and the packages of one version. */
+/** Shows a provider or program: its snippet, signer, cached versions by platform, and the packages of one version. */
 export async function providerPage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)

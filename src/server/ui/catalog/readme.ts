@@ -8,7 +8,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { KEEP_DOCS_MS } from '../../operations/catalog/module-docs.ts'
 import type { Markup } from '../code-block.ts'
 
-/** A parser that is stuck never reaches the event loop, and this thread has no native objects that need a grace period. */
+/** A short grace period: a stuck parser never reaches the event loop, and the thread has no native objects. */
 const THREAD = { maxHeapMb: 64, maxYoungMb: 8, graceMs: 100 }
 /** Includes the start of the thread. */
 const RENDER_LIMIT_MS = 5_000
@@ -35,7 +35,7 @@ export async function renderReadme(text: string): Promise<Markup> {
 
 /** @throws MirrorError `OVERLOADED` */
 async function renderInThread(text: string): Promise<string> {
-  using _turn = await thread.acquire()
+  using _slot = await thread.acquire()
   const entry = new URL(import.meta.url.endsWith('.ts') ? './readme-worker.ts' : './readme-worker.js', import.meta.url)
   const worker = new StoppableThread(entry, THREAD)
   // The thread can still run out of memory after the time is up.

@@ -15,7 +15,7 @@ export async function repositoryPage(visit: CatalogVisit, cached: CachedAddress)
     .sort((a, b) => b.tag.localeCompare(a.tag, 'en', { numeric: true }))
   const chosen =
     tags.find(({ tag }) => tag === url.searchParams.get('version')) ?? tags.find(({ tag }) => !/\d-/.test(tag))
-  // Azure DevOps takes the suffix for a part of the name.
+  // Azure DevOps treats the `.git` suffix as part of the name.
   const source = `${cached.address}${cached.path.includes('/_git/') ? '' : '.git'}${chosen ? `?ref=${encodeURIComponent(chosen.tag)}` : ''}`
   const code = `module "${identifier(cached.path.split('/').at(-1) ?? '')}" {\n  source = "${source}"\n}\n`
   const facts = {

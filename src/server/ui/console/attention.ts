@@ -21,7 +21,7 @@ export interface Concern {
 
 export type Findings = Fixed<{ statistics: Statistics; origins: OriginState[]; rejections: Rejection[]; jobs: Job[] }>
 
-/** What needs attention, failures first. A cache that is full is normal, unless downloads fail for it. */
+/** Lists what needs attention, failures first. A full cache is normal, unless it makes downloads fail. */
 export async function findConcerns(
   visit: ConsoleVisit,
   { statistics, origins, rejections, jobs }: Findings,
@@ -77,7 +77,7 @@ export async function findConcerns(
       link: { label: 'See why', href: consoleLink('item', { q: item }) },
     })
   }
-  // A later job of the same kind takes the place of an earlier one.
+  // Only the latest finished job of each kind counts.
   for (const [job] of Map.groupBy(
     jobs.filter(({ finishedAt }) => finishedAt),
     ({ kind }) => kind,

@@ -24,9 +24,11 @@ const RESULTS = {
 /** Who changed or exported what. */
 export async function auditPage(visit: ConsoleVisit): Promise<ConsolePage> {
   const { url, audit, operations } = visit
-  const typed = (name: string) => url.searchParams.get(name)?.trim() || undefined
+  const getParam = (name: string) => url.searchParams.get(name)?.trim() || undefined
   const list = await orNotice(visit, async () => {
-    const filters = Filters.safeParse(Object.fromEntries(Object.keys(Filters.shape).map((name) => [name, typed(name)])))
+    const filters = Filters.safeParse(
+      Object.fromEntries(Object.keys(Filters.shape).map((name) => [name, getParam(name)])),
+    )
     if (!filters.success) throw invalidRequest('query', filters.error.issues)
     const query = { ...filters.data, ...positionIn(url), limit: PAGE_SIZE }
     const { items, next, coverage } = await searchAudit({ audit, replica: operations.replica }, query)
@@ -35,11 +37,11 @@ export async function auditPage(visit: ConsoleVisit): Promise<ConsolePage> {
 ${items.length === 0 ? emptyState('No entry matches', false) : entryTable(items)}${forwardPager(url, next)}`
   })
   const field = (label: string, name: string, type: 'search' | 'date', placeholder?: string) =>
-    html`<label>${label}<input type="${type}" name="${name}" value="${typed(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`
+    html`<label>${label}<input type="${type}" name="${name}" value="${getParam(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`
   const main = html`${heading('Audit log', 'Every change and every export, including denied and failed ones.')}
 <form class="search filters" role="search" aria-label="Filter the audit log">
 ${field('Who', 'who', 'search', 'Name or IP')}${field('Action', 'action', 'search', 'purge')}${field('Target', 'target', 'search', 'hashicorp/aws')}
-<label>Result<select name="result"><option value="">Any</option>${AUDIT_RESULTS.map((value) => html`<option value="${value}"${value === typed('result') && html` selected`}>${RESULTS[value].word}</option>`)}</select></label>
+<label>Result<select name="result"><option value="">Any</option>${AUDIT_RESULTS.map((value) => html`<option value="${value}"${value === getParam('result') && html` selected`}>${RESULTS[value].word}</option>`)}</select></label>
 ${field('From', 'since', 'date')}${field('Through', 'until', 'date')}
 <button class="primary">Filter</button></form>
 ${list}`

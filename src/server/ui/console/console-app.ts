@@ -91,9 +91,9 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     const session = signIn.find(context)
     if (session === undefined) {
       exchangeOf(incoming).route = 'refused'
-      // The target of a form is no page without the form's fields.
-      const wanted = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
-      return send(context, { ...renderConsoleSignIn({ next: wanted, hasSso: hasSso() }), status: 401 })
+      // Do not return to a POST target after sign-in, because the form's fields would be lost.
+      const returnTo = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
+      return send(context, { ...renderConsoleSignIn({ next: returnTo, hasSso: hasSso() }), status: 401 })
     }
     attributeTo(incoming, session.operator)
     exchangeOf(incoming).fields.operator = session.operator.name
@@ -138,7 +138,7 @@ function addAction(
   parts: ConsoleParts & { limit: ReturnType<typeof limitBodies> },
 ): void {
   const { preview, run, auditName } = action
-  const writerOf = (context: Context<ConsoleEnv>): ConsoleVisit => {
+  const requireWriteRole = (context: Context<ConsoleEnv>): ConsoleVisit => {
     const visit = visitOf(context)
     if (mayChange(visit)) return visit
     const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (${roleSettingOf(visit.operator)})`
@@ -146,17 +146,17 @@ function addAction(
   }
   if (preview !== undefined) {
     app.get(`/console/${name}`, async (context) =>
-      show(context, await preview(writerOf(context), new URL(context.req.url).searchParams)),
+      show(context, await preview(requireWriteRole(context), new URL(context.req.url).searchParams)),
     )
     app.post(`/console/${name}-preview`, parts.limit, async (context) =>
-      show(context, await preview(writerOf(context), await readForm(context))),
+      show(context, await preview(requireWriteRole(context), await readForm(context))),
     )
   }
   const audited = auditChanges({ ...parts, actionOf: () => auditName })
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
     const change = { target: '', isChange: true }
     context.set('change', change)
-    const result = await run(writerOf(context), await readForm(context), change)
+    const result = await run(requireWriteRole(context), await readForm(context), change)
     return typeof result === 'string' ? redirect(context, result) : show(context, result)
   })
 }

@@ -79,7 +79,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
   /** @throws as `beginSignIn` */
   beginAtProvider(context: Context<Env>): Promise<Response> {
     accountForRoute(context)
-    return beginSignIn(context, this.#login(), consoleUrlOf(context))
+    return beginSignIn(context, this.#login(), getConsoleUrl(context))
   }
 
   /** @throws MirrorError `ROLE_INSUFFICIENT`; as `finishSignIn` */
@@ -109,10 +109,10 @@ export class ConsoleSignIn<Env extends HttpEnv> {
 }
 
 /**
- * The console's directory as the browser knows it. Only the page with the link can tell the name, scheme and prefix of a
- * reverse proxy or a forwarded port. A false one does no harm, because the provider accepts only registered URIs.
+ * The console's base URL as the browser sees it. Only the referring page reveals the host, scheme and prefix of a
+ * reverse proxy or forwarded port. A forged URL is harmless, because the provider accepts only registered URIs.
  */
-function consoleUrlOf<Env extends HttpEnv>(context: Context<Env>): URL {
+function getConsoleUrl<Env extends HttpEnv>(context: Context<Env>): URL {
   const { headers } = (context.env as Env['Bindings']).incoming
   const page = headers['sec-fetch-site'] === 'same-origin' ? URL.parse('./', headers.referer) : null
   return page?.pathname.endsWith('/console/') ? page : new URL('console/', baseUrlOf(context, undefined))

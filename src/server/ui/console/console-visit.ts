@@ -27,7 +27,7 @@ export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, Conso
   readonly defaultOrigin: string
   readonly version: string
   readonly now: number
-  /** Fires when the browser leaves. */
+  /** Fires when the browser disconnects. */
   readonly signal: AbortSignal
 }
 
@@ -128,7 +128,7 @@ export function callerLinks(callers: readonly string[]): Markup {
   return html`${links}${more > 0 && ` and ${more} more`}`
 }
 
-/** A part of a page, or why it failed. The rest of the page stays. */
+/** Renders part of a page, or an error notice in its place, so that the rest of the page still shows. */
 export async function orNotice({ report }: ConsoleVisit, render: () => Promise<Content>): Promise<Content> {
   try {
     return await render()
@@ -150,8 +150,8 @@ export async function readHistory({
 }
 
 /**
- * While a page has a running job, this fetches the page again every second and updates the elements with `data-live`. Screen
- * readers hear only the end.
+ * While a page shows a running job, refetches the page every second and updates the `data-live` elements. Screen
+ * readers announce only the end of the job.
  */
 const LIVE_SCRIPT = `(async () => {
   while (document.querySelector('[data-running]')) {

@@ -28,7 +28,6 @@ const SEVERITY = {
 
 type Severity = (typeof SEVERITY)[keyof typeof SEVERITY]
 
-/** The most serious state among some facts. */
 export function severityOf(facts: readonly Fixed<Fact>[]): Severity {
   const levels = facts.map(({ about, verdict, code, isPartial }) => {
     if (isPartial) return 'ok'
@@ -41,7 +40,7 @@ export function severityOf(facts: readonly Fixed<Fact>[]): Severity {
   return (['bad', 'warn', 'ok'] as const).find((level) => levels.includes(level)) ?? 'off'
 }
 
-/** True for a bad signature, checksum or archive. A republished version is different, because its first copy is served. */
+/** True for a bad signature, checksum or archive. False for a republished version, whose first copy is served. */
 export function failedVerification({ code }: { readonly code?: string | undefined }): boolean {
   return code !== 'RELEASE_CHANGED' && REFUSALS.some((each) => each === code)
 }
@@ -62,10 +61,10 @@ export function steps(findings: readonly Fixed<Fact>[]): Markup {
     const facts = byQuestion.get(question)
     if (facts === undefined) return false
     // Platforms often share one text.
-    const lines = [...Map.groupBy(facts, ({ text }) => text)].map(([text, alike]) => {
-      const parts = alike.flatMap(({ part }) => part?.name ?? [])
-      const signer = alike[0]?.authentication
-      const details = [parts.join(', '), alike[0]?.code].filter(Boolean)
+    const lines = [...Map.groupBy(facts, ({ text }) => text)].map(([text, group]) => {
+      const parts = group.flatMap(({ part }) => part?.name ?? [])
+      const signer = group[0]?.authentication
+      const details = [parts.join(', '), group[0]?.code].filter(Boolean)
       return html`<p>${message(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
     })
     return html`<li class="${severityOf(facts)}">${icon(severityOf(facts))}<div><h3>${question}</h3>${lines}</div></li>`

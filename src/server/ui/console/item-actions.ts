@@ -23,7 +23,7 @@ interface ItemAction {
 const verify: ItemAction = {
   describe: async ({ operations }, { cached }) => ({
     effects: [
-      `Reads ${archives(cached.items.length)} (${formatSize(cached.size)}) again, and compares each with its checksum.`,
+      `Reads ${formatArchiveCount(cached.items.length)} (${formatSize(cached.size)}) again, and compares each with its checksum.`,
       'Fetches damaged files again.',
       operations.replica !== undefined && 'Checks only the copies at the replica that runs the job.',
     ],
@@ -58,14 +58,14 @@ const refresh: ItemAction = {
   async run(visit, { address, version, name }, form) {
     const request = { address, ...(version && { version }) }
     const { outcome, added, changes } = await visit.operations.refresh.refresh(request, { accept: form.has('accept') })
-    const said = {
+    const outcomeMessages = {
       unchanged: 'Nothing has changed.',
       grown: 'The origin has new versions or platforms.',
       changed: 'The origin has different files.',
       replaced: 'The cached files were replaced.',
     }
     const effects = [
-      said[outcome],
+      outcomeMessages[outcome],
       added.length > 0 && `New: ${added.join(', ')}.`,
       ...changes.map(({ filename }) => `Changed: ${filename}`),
     ]
@@ -76,7 +76,7 @@ const refresh: ItemAction = {
 const pin: ItemAction = {
   describe: async (_, { cached, version, kind }) => ({
     effects: [
-      `Protects ${archives(cached.items.length)} (${formatSize(cached.size)}) from eviction and purge.`,
+      `Protects ${formatArchiveCount(cached.items.length)} (${formatSize(cached.size)}) from eviction and purge.`,
       kind !== 'repository' && version === undefined && 'Also protects versions that are cached later.',
     ],
     options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
@@ -98,7 +98,7 @@ const pin: ItemAction = {
 
 const unpin: ItemAction = {
   async describe(visit, { name }) {
-    const sets = await setsWith(visit, name)
+    const sets = await findPinSetsContaining(visit, name)
     if (sets.length === 0)
       return {
         effects: ['No pin set lists exactly this item. Change the set that covers it with “terramirror pin”.'],
@@ -114,7 +114,7 @@ const unpin: ItemAction = {
   },
   async run(visit, { name }) {
     const { pins } = visit.operations
-    const sets = await setsWith(visit, name)
+    const sets = await findPinSetsContaining(visit, name)
     for (const set of sets) {
       if (set.items.length === 1) await pins.delete(set.name)
       else await pins.edit(set.name, (items) => items.filter((item) => item !== name))
@@ -136,7 +136,7 @@ const purge: ItemAction = {
     const pinned = cached.items.length - items.length
     return {
       effects: [
-        `Deletes ${archives(items.length)} (${formatSize(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
+        `Deletes ${formatArchiveCount(items.length)} (${formatSize(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
         pinned > 0 && `Keeps ${formatCount(pinned, 'pinned archive')}.`,
         hits > 0 &&
           `Clients downloaded them ${formatCount(hits, 'time')}, last ${formatAge(lastUsedAt, now).toLowerCase()}.`,
@@ -149,7 +149,7 @@ const purge: ItemAction = {
         'Forget the checksums too',
         'The mirror then accepts whatever files the origin has next time.',
       ),
-      button: items.length > 0 && `Purge ${archives(items.length)}`,
+      button: items.length > 0 && `Purge ${formatArchiveCount(items.length)}`,
       isDangerous: true,
     }
   },
@@ -160,7 +160,7 @@ const purge: ItemAction = {
       ? repositories.purge(parseRepositoryName(address), options)
       : purge.purge({ ...parseFullAddress(address), version }, options))
     const effects = [
-      `Deleted ${archives(removed.length)} and freed ${formatSize(bytes)}.`,
+      `Deleted ${formatArchiveCount(removed.length)} and freed ${formatSize(bytes)}.`,
       pinned.length > 0 && `Kept ${formatCount(pinned.length, 'pinned archive')}.`,
     ]
     return resultPage(`Purged ${shortName(visit, name)}`, effects, consoleLink('item', { q: name }))
@@ -194,10 +194,10 @@ export const ITEM_ACTIONS = Object.fromEntries(
   ]),
 )
 
-async function setsWith({ operations }: ConsoleVisit, name: string): Promise<Fixed<PinSet>[]> {
+async function findPinSetsContaining({ operations }: ConsoleVisit, name: string): Promise<Fixed<PinSet>[]> {
   return (await operations.pins.list({ limit: MAX_PIN_SETS })).items.filter(({ items }) => items.includes(name))
 }
 
-function archives(count: number): string {
+function formatArchiveCount(count: number): string {
   return formatCount(count, 'archive')
 }

@@ -28,14 +28,14 @@ import { caveats, fetchTable, NOT_RECORDED } from './usage-page.ts'
 
 const MAX_CALLERS = 20
 
-/** Why clients see what they see of an item, who requested it, and what operators can do with it. */
+/** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
 export async function itemPage(visit: ConsoleVisit): Promise<ConsolePage> {
   const { operations, url } = visit
   const subject = await readSubject(visit, url.searchParams)
   const { address, version, name, cached } = subject
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
   const { history, failure } = await readHistory(visit)
-  const { summary, findings } = withRecordedRefusal(explanation, subject, history)
+  const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
   const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[severityOf(findings)]
   const title = [cached.path, version].join(' ').trim()
   const up =
@@ -52,15 +52,15 @@ ${mayChange(visit) && section('Actions', 'Each action shows a preview first.', a
 }
 
 /** An explanation forgets a failed verification soon, and the item would then look as if nobody had requested it. */
-function withRecordedRefusal(
+function addRecordedVerificationFailure(
   explanation: Fixed<Explanation>,
   subject: Subject,
   { rejections, fetches }: ActivityRecord,
 ): Fixed<Explanation> {
   const { findings } = explanation
   if (subject.cached.items.length > 0 || severityOf(findings) === 'bad') return explanation
-  const refusals = rejections.filter((each) => isAbout(subject, each) && failedVerification(each))
-  const [last] = newestFirst(refusals)
+  const failures = rejections.filter((each) => isAbout(subject, each) && failedVerification(each))
+  const [last] = newestFirst(failures)
   if (last === undefined || fetches.some((each) => isAbout(subject, each) && each.lastAt > last.lastAt))
     return explanation
   const fact = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const

@@ -97,7 +97,7 @@ ${notCovered(job)}</div>
   return { title: NAMES[job.kind], tab: 'Jobs', main }
 }
 
-/** What a cancelled job has fetched stays cached, so there is nothing to confirm. */
+/** Needs no confirmation, because the items that the job has fetched stay cached. */
 export const cancelJob: Action = {
   auditName: 'cancelJob',
   async run({ operations }, form, change) {

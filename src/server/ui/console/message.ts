@@ -5,7 +5,7 @@ import { formatClock, formatDate, formatSentence } from '../format.ts'
 
 const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::)https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
 
-/** A message that was written for the log, made easier to read. URLs and digests are shortened; their tooltips have all of them. */
+/** Makes a log message easier to read. URLs and digests are shortened, with the full value in a tooltip. */
 export function message(text: string): Markup {
   const parts = formatSentence(text).split(PARTS)
   return html`${parts.map((part, index) => (index % 2 === 0 ? part : shorten(part)))}`

@@ -15,8 +15,8 @@ import { rejectionTable } from './rejections.ts'
 import { percentAt, RANGE_CHOICE, trafficPlots } from './traffic-plots.ts'
 
 const WEEK_MS = 7 * 24 * HOUR_MS
-const MAX_CONCERNS = 8
-/** A part that takes longer, such as a silent bucket, is reported as a failure. */
+const MAX_ALERTS = 8
+/** A part that takes longer, such as an unresponsive bucket, is reported as a failure. */
 const BUCKET_WAIT_MS = 5_000
 
 /** What needs attention, then why requests were rejected, then traffic, disk and origins. */
@@ -39,22 +39,22 @@ export async function overviewPage(visit: ConsoleVisit): Promise<ConsolePage> {
     attempt('bucket', () => operations.fleet?.statistics(visit.signal)),
   ])
   const { hours = [], rejections = [] } = activity ?? {}
-  const concerns = await findConcerns(visit, { statistics, origins, rejections, jobs: jobs?.items ?? [] })
+  const alerts = await findConcerns(visit, { statistics, origins, rejections, jobs: jobs?.items ?? [] })
   for (const part of failures.keys())
-    concerns.unshift({ severity: 'bad', title: `The ${part} could not be read`, text: 'This page is incomplete.' })
+    alerts.unshift({ severity: 'bad', title: `The ${part} could not be read`, text: 'This page is incomplete.' })
   const title =
-    concerns.length === 0
+    alerts.length === 0
       ? 'Nothing needs attention'
-      : `${formatCount(concerns.length, 'thing')} need${concerns.length === 1 ? 's' : ''} attention`
+      : `${formatCount(alerts.length, 'thing')} need${alerts.length === 1 ? 's' : ''} attention`
   const { packages, modules, repositories } = fleet ?? statistics
   const counts = Object.entries({ package: packages, module: modules, repository: repositories }).flatMap(
     ([noun, total]) => (total === undefined ? [] : total.count === null ? 'counting…' : formatCount(total.count, noun)),
   )
   const recent = rejections.filter(({ lastAt }) => now - lastAt < WEEK_MS)
-  const level = concerns.length === 0 ? 'ok' : 'warn'
+  const level = alerts.length === 0 ? 'ok' : 'warn'
   const main = html`<div class="head"><div><h1 class="${level}">${icon(level)}${title}</h1>
 <p class="soft">${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.</p></div><p class="soft">${formatMoment(now, now)}</p></div>
-${concerns.length > 0 && concernList(concerns)}${failures.get('jobs')}
+${alerts.length > 0 && renderAlerts(alerts)}${failures.get('jobs')}
 ${section('Rejected requests', 'The last 7 days', failures.get('history') ?? (recent.length === 0 ? html`<p class="soft">No request was rejected.</p>` : rejectionTable(visit, recent)))}
 ${activity && section('Traffic', choiceButtons(RANGE_CHOICE), trafficPlots(hours, now))}
 ${operations.fleet && section('Bucket', 'Shared by all replicas', failures.get('bucket') ?? (fleet && bucket(fleet)))}
@@ -69,10 +69,10 @@ function tooSlow(part: string): MirrorError {
   })
 }
 
-function concernList(concerns: readonly Concern[]): Markup {
-  const more = concerns.length - MAX_CONCERNS
-  return html`<ul class="concerns">${concerns
-    .slice(0, MAX_CONCERNS)
+function renderAlerts(alerts: readonly Concern[]): Markup {
+  const more = alerts.length - MAX_ALERTS
+  return html`<ul class="concerns">${alerts
+    .slice(0, MAX_ALERTS)
     .map(
       ({ severity, title, text, link }) =>
         html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${message(text)}</p></div>${link && html`<a class="button" href="${link.href}">${link.label}</a>`}</li>`,

@@ -5,7 +5,7 @@ import { type Content, section } from '../elements.ts'
 import type { ConsoleVisit } from './console-visit.ts'
 import type { Subject } from './subject.ts'
 
-/** A section with the YAML that bans a version or releases it early. Empty unless the subject is a version that is served. */
+/** Shows the YAML that bans a version or releases it early. Empty unless the item is a served version. */
 export async function policyLines({ operations }: ConsoleVisit, { address, version }: Subject): Promise<Content> {
   const edits = version && (await operations.accessRules.proposeEdits(address, version))
   if (edits === undefined) return false
@@ -31,9 +31,9 @@ function showBan(ban: PolicyEdits['ban']): Markup {
 function showEdit(purpose: string, { path, existing, entries, replaces }: PolicyEdit): Markup {
   const indent = (depth: number) => '  '.repeat(depth)
   const keys = path.map((key, depth) => `${indent(depth)}${key}:`).slice(existing)
-  const place = existing === 0 ? 'at the top level' : `under ${path.slice(0, existing).join('.')}`
+  const location = existing === 0 ? 'at the top level' : `under ${path.slice(0, existing).join('.')}`
   return codeBlock({
-    caption: `${purpose}, ${replaces ? 'replace the entry that has this key' : 'add this'} ${place}`,
+    caption: `${purpose}, ${replaces ? 'replace the entry that has this key' : 'add this'} ${location}`,
     code: [...keys, ...entries.map((entry) => indent(path.length) + entry)].join('\n'),
   })
 }

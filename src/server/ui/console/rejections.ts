@@ -35,7 +35,10 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^OVERLOADED/, 'Raise the limit that the message names, or add a replica.'],
 ]
 
-/** Rejections with their callers, cause and remedy. There is one row for each item and code, the most recent first. `isDetailed` adds request IDs, and shows more rows. */
+/**
+ * Shows rejections with their callers, cause and remedy: one row per item and code, most recent first. `isDetailed`
+ * adds request IDs, and shows more rows.
+ */
 export function rejectionTable(
   visit: ConsoleVisit,
   rejections: readonly Rejection[],
@@ -49,10 +52,10 @@ export function rejectionTable(
       rejections.toSorted((a, b) => b.lastAt - a.lastAt),
       keyOf,
     ).values(),
-  ].map((alike) => ({
-    ...(alike[0] as Rejection),
-    count: alike.reduce((sum, { count }) => sum + count, 0),
-    callers: [...new Set(alike.map(({ caller, project }) => project || caller))].filter(Boolean),
+  ].map((group) => ({
+    ...(group[0] as Rejection),
+    count: group.reduce((sum, { count }) => sum + count, 0),
+    callers: [...new Set(group.map(({ caller, project }) => project || caller))].filter(Boolean),
   }))
   const page = pageOf(rows, visit.url, keyOf, size)
   const list = table('Rejected requests, the most recent first', page.rows, [

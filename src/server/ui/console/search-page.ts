@@ -16,7 +16,7 @@ const REQUEST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/
 const MAX_TEXT_LENGTH = 1_000
 const MAX_ROWS = 20
 
-/** What a text may mean: a request ID, a caller or an item. It reads only the history and the cache, and queries no origin. */
+/** Searches for a request ID, caller or item. Reads only the history and the cache, and queries no origin. */
 export async function searchPage(visit: ConsoleVisit): Promise<ConsolePage> {
   const text = (visit.url.searchParams.get('q') ?? '').trim().slice(0, MAX_TEXT_LENGTH)
   const lowercase = text.toLowerCase()
@@ -75,7 +75,10 @@ function findCallers(requests: readonly Requests[], text: string): FoundCaller[]
   return [...found.values()]
 }
 
-/** `acme/payments` is a valid address, but may as well be a project, a part of a module's name, or a provider at another host. */
+/**
+ * `acme/payments` is a valid address, but could also be a project, part of a module's name, or a provider at another
+ * host.
+ */
 function isUnambiguous(
   { address }: NamedSubject,
   text: string,
@@ -88,8 +91,8 @@ function isUnambiguous(
   // A full address can be explained even if it is unknown, but `github.com/acme/net` may be a repository or a project.
   if (name !== path)
     return callers.length === 0 && !others.some((each) => `${comparableName(each)}/`.startsWith(`${name}/`))
-  const isRival = (each: string) => !path.includes('/') || `${pathOf(comparableName(each))}/`.startsWith(`${path}/`)
-  return isKnown && callers.length === 0 && !others.some(isRival)
+  const alsoMatches = (each: string) => !path.includes('/') || `${pathOf(comparableName(each))}/`.startsWith(`${path}/`)
+  return isKnown && callers.length === 0 && !others.some(alsoMatches)
 }
 
 function requestPage(visit: ConsoleVisit, id: string, failed: ActivityRecord['rejections']): ConsolePage {

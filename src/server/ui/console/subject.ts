@@ -19,18 +19,21 @@ export interface Subject {
   readonly version: Version | undefined
   /** The full address with the version. */
   readonly name: string
-  /** What is cached of it; no items if nothing is. */
+  /** Has no items if nothing is cached. */
   readonly cached: CachedAddress
 }
 
 export type NamedSubject = Pick<Subject, 'kind' | 'address' | 'version'>
 
-/** What a text names, if it is an address with an optional version. */
+/** Returns undefined unless the text is an address with an optional version. */
 export function findSubject({ defaultOrigin }: ConsoleVisit, text: string): NamedSubject | undefined {
   return unlessInvalid(() => parse(text, defaultOrigin as Hostname))
 }
 
-/** Reads the field `q`: an address with an optional version. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `OVERLOADED` */
+/**
+ * Reads the field `q`: an address with an optional version.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `OVERLOADED`
+ */
 export async function readSubject({ catalog, defaultOrigin }: ConsoleVisit, form: URLSearchParams): Promise<Subject> {
   const { kind, address, version } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
   const found = await catalog.find(OPERATOR, kind, address)

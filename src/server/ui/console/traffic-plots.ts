@@ -23,7 +23,7 @@ interface Point {
   readonly savedBytes: number
 }
 
-/** Hit rate and saved bytes, over a month and over a day. `RANGE_CHOICE` selects one. */
+/** Hit rate and saved bytes, over a month and over a day. `TIME_RANGE_RADIO_GROUP` selects one. */
 export function trafficPlots(hours: readonly Hour[], now: number): Markup[] {
   return RANGES.map(({ value, label, steps, stepMs, labelEvery, format }) => {
     const start = (Math.floor(now / stepMs) - steps + 1) * stepMs

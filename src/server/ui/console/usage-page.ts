@@ -97,12 +97,12 @@ export function fetchTable(visit: ConsoleVisit, fetches: readonly Fetch[]): Mark
 function versionTable(visit: ConsoleVisit, fetches: readonly Fetch[]): Markup {
   const versions = Array.from(
     Map.groupBy(fetches, ({ item }) => item),
-    ([item, alike]) => ({
+    ([item, group]) => ({
       item,
       address: addressOf(item),
       version: versionOf(item),
-      callers: [...new Set(alike.map(({ caller, project }) => project ?? caller))],
-      lastFetchedAt: (alike[0] as Fetch).lastFetchedAt,
+      callers: [...new Set(group.map(({ caller, project }) => project ?? caller))],
+      lastFetchedAt: (group[0] as Fetch).lastFetchedAt,
     }),
   ).sort((a, b) => a.address.localeCompare(b.address, 'en') || compareVersions(b.version, a.version))
   const page = pageOf(versions, visit.url, ({ item }) => item)

@@ -34,7 +34,7 @@ ${codeBlock({ caption: 'Bring these items into an air-gapped network', code: COM
   return { title: 'Wanted', tab: 'Wanted', main: html`${heading('Wanted', lead)}${list}` }
 }
 
-/** What is still needed returns with its next request, so there is nothing to confirm. */
+/** Needs no confirmation, because an entry that is still needed comes back with the next request. */
 export const dismissWanted: Action = {
   auditName: 'clearWanted',
   async run({ operations }, form, change) {

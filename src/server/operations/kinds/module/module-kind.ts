@@ -25,13 +25,13 @@ export interface ModuleKindParts extends ExplainModuleParts, ModuleTransferParts
 /** Modules from registries. An item is one version. */
 export function createModuleKind(parts: ModuleKindParts): Kind<'module'> {
   return {
-    at: (address) => moduleOperations(address, parts),
+    at: (address) => createAddressOperations(address, parts),
     describe: (items, usageOf) => describeModules(parts, items, usageOf),
     startImport: (view, signal) => startModuleImport({ view, signal }, parts),
   }
 }
 
-function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): AddressOperations {
+function createAddressOperations(address: ModuleAddress, parts: ModuleKindParts): AddressOperations {
   const { cachedModules, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
   return {
     rememberedList: () => lists.remembered(address),
@@ -50,8 +50,8 @@ function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): Addre
     recordedVersions: () => cachedModules.recordedVersions(address),
     async findRecorded(version) {
       const found = []
-      for (const spelled of await cachedModules.spellings(address)) {
-        const id = { kind: 'module', address: spelled, version } as const
+      for (const variant of await cachedModules.spellings(address)) {
+        const id = { kind: 'module', address: variant, version } as const
         const digests = statesOf(await cachedModules.recall(id)).map(({ digest }) => digest)
         if (digests.length > 0) found.push({ id, digests })
       }

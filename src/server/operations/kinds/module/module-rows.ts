@@ -7,7 +7,7 @@ import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-rea
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { UsageOf } from '../kind.ts'
 
-/** As `Kind.describe`. */
+/** Implements `ItemKindOperations.describe`. */
 export async function describeModules(
   parts: { cachedModules: CachedModules; calls: Pick<ModuleCallsReader, 'read'> },
   items: readonly CachedItem[],
@@ -32,7 +32,7 @@ export async function describeModules(
   return (await Array.fromAsync(rows)).filter((row) => row !== undefined)
 }
 
-/** The part of a row that the record has. */
+/** The fields of a listing row that come from the record. */
 export function moduleRow(id: ModuleId, { state, earlier }: ModuleRecord) {
   const { digest, size, source, revision, cachedAt } = state
   return {

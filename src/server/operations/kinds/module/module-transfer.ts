@@ -17,7 +17,10 @@ import {
   type RecordReader,
 } from '../../transfer/exported-item.ts'
 
-/** Opens a module that another mirror has packed. The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
+/**
+ * Opens a module that another mirror packed. The caller disposes of the tree.
+ * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`
+ */
 export type OpenPackedModule = (
   packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleRevision },
   signal: AbortSignal,
@@ -44,11 +47,16 @@ export function startModuleImport(run: { view: View; signal: AbortSignal }, part
     if (entry.key[0] !== 'modules') return undefined
     const record = parseRecord(entry, ModuleRecord)
     const { address, version, state } = record
-    return { address, version, digest: state.digest, take: ({ bytes }) => takeModule(record, { ...run, bytes }, parts) }
+    return {
+      address,
+      version,
+      digest: state.digest,
+      take: ({ bytes }) => importModule(record, { ...run, bytes }, parts),
+    }
   }
 }
 
-async function takeModule(
+async function importModule(
   record: ModuleRecord,
   { view, signal, bytes }: { view: View; signal: AbortSignal; bytes: BlobEntry['bytes'] },
   { cachedModules, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
@@ -60,14 +68,14 @@ async function takeModule(
   const isStored = cached !== undefined && (await isIntact(blobs, cached.state.digest))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
   const before = cached ?? (await cachedModules.recall(id))
-  const judge = (offered: Offered): void => {
+  const verify = (offered: Offered): void => {
     const { tarDigest: expected, source: filename } = exported
     if (offered.tarDigest !== expected) throw damagedArchive({ filename, expected, actual: offered.tarDigest })
     if (before !== undefined) assertUnchanged(id, before.state, offered)
   }
   const { source, subfolder, revision } = exported
   const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
-  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, signal })
+  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
   const change = { spelling, tieOrder, before, earlier: statesOf(before) }
   const recorded = await moduleRecorder.keep(id, { ...packed, state }, change)

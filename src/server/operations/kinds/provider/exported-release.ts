@@ -6,15 +6,15 @@ import type { ChecksumsClaim, PublishedPlatform, ReleaseClaim } from '../../../.
 import { checksumsOf, type Release, type ReleasePackage } from '../../../mirror/providers/release-record.ts'
 import { invalidExport } from '../../../store/directory-entry.ts'
 
-/** A release in an export, with every blob that `evidenceFor` names. */
+/** A release in an export, with every blob that `listVerificationFileDigests` names. */
 export interface ExportedRelease {
   readonly release: Release
   readonly evidence: ReadonlyMap<Sha256, Uint8Array>
 }
 
 /**
- * The part of a release that other mirrors may see: what proves it. Secrets are removed from links. Unsigned hashes, and
- * checksums that only clients of this mirror may still request, are left out.
+ * Reduces a release to what another mirror needs to verify it. Removes secrets from URLs, unsigned hashes, and outdated
+ * checksums that only this mirror's clients may still request.
  */
 export function withoutSecrets({ outdatedChecksums: _, ...release }: Release): Release {
   const platforms = Object.entries(release.platforms).map(([name, { packages: _, ...platform }]) => {
@@ -38,7 +38,7 @@ export function withoutSecrets({ outdatedChecksums: _, ...release }: Release): R
   return { ...release, platforms: Object.fromEntries(platforms) }
 }
 
-/** The blobs that prove a release: SHA256SUMS, signatures and keys. */
+/** The blobs that verify a release: SHA256SUMS, signatures and keys. */
 export function evidenceFor({ platforms }: Release): Set<Sha256> {
   const named = Object.values(platforms).flatMap((platform) => {
     const { sums, signature } = checksumsOf(platform)
@@ -69,9 +69,9 @@ export function claimOf({ release, evidence }: ExportedRelease, cached: Release 
     const { sums, signature } = checksumsOf(platform)
     const pair = `${sums} ${signature}`
     if (!checksums.has(pair)) {
-      const signed = signature && { signatureUrl, signature: find(evidence, signature) }
+      const signed = signature && { signatureUrl, signature: getVerificationFile(evidence, signature) }
       const unsigned = { signatureUrl: undefined, signature: undefined }
-      checksums.set(pair, { sumsUrl, sums: find(evidence, sums), ...(signed ?? unsigned) })
+      checksums.set(pair, { sumsUrl, sums: getVerificationFile(evidence, sums), ...(signed ?? unsigned) })
     }
     platforms.push({ ...published, derived: platform.derived, checksums: [...checksums.keys()].indexOf(pair) })
   }
@@ -85,17 +85,17 @@ function isKnown(exported: ReleasePackage, cached: ReleasePackage | undefined): 
 }
 
 /** Missing keys are an error, because a release without keys has to meet fewer conditions. */
-function readKeys({ signingKeys }: ReleasePackage, evidence: ExportedRelease['evidence']) {
+function readKeys({ signingKeys }: ReleasePackage, files: ExportedRelease['evidence']) {
   if (signingKeys === undefined) return undefined
   try {
-    return JSON.parse(Buffer.from(find(evidence, signingKeys)).toString('utf8'))
+    return JSON.parse(Buffer.from(getVerificationFile(files, signingKeys)).toString('utf8'))
   } catch (error) {
     throw invalidExport(`its signing keys ${signingKeys} are not JSON`, error)
   }
 }
 
-function find(evidence: ExportedRelease['evidence'], digest: Sha256 | undefined): Uint8Array {
-  const bytes = digest && evidence.get(digest)
+function getVerificationFile(files: ExportedRelease['evidence'], digest: Sha256 | undefined): Uint8Array {
+  const bytes = digest && files.get(digest)
   if (bytes === undefined)
     throw invalidExport(`the verification file ${digest ?? '(without digest)'} of a release is missing`)
   return bytes

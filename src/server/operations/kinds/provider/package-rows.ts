@@ -16,7 +16,7 @@ import type { ArchiveRecord, Release } from '../../../mirror/providers/release-r
 import { showAuthentication } from '../../../mirror/providers/shown-authentication.ts'
 import type { UsageOf } from '../kind.ts'
 
-/** As `Kind.describe`. Reads the record of each release once. */
+/** Implements `ItemKindOperations.describe`. Reads the record of each release once. */
 export async function describePackages(
   { cachedProviders, hashes }: { cachedProviders: CachedProviders; hashes: Pick<PackageHashes, 'find'> },
   items: readonly CachedItem[],
@@ -36,7 +36,7 @@ export async function describePackages(
   return (await Array.fromAsync(rows)).filter((row) => row !== undefined)
 }
 
-/** The part of a row that the records have. */
+/** The fields of a listing row that come from the records. */
 export function packageRow(
   id: PackageId,
   archive: Pick<ArchiveRecord, 'digest' | 'size' | 'filename' | 'archiveUrl' | 'authentication' | 'cachedAt'>,

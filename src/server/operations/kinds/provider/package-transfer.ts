@@ -28,8 +28,8 @@ import {
 } from '../../transfer/exported-item.ts'
 import { claimOf, type ExportedRelease, evidenceFor, withoutSecrets } from './exported-release.ts'
 
-/** Limit for the evidence of one release, which is kept in memory. Real releases have some hundred kilobytes. */
-const MAX_EVIDENCE_BYTES = 32_000_000
+/** The limit for one release's verification files, which stay in memory. Real ones have a few hundred kilobytes. */
+const MAX_VERIFICATION_BYTES = 32_000_000
 const NOT_SERVED = 'it is cached, but not served until you add "programs: {}" to the configuration of this mirror'
 
 export interface PackageTransferParts {
@@ -44,7 +44,7 @@ export interface PackageTransferParts {
 type Problems = KnownRelease['problems']
 type CollectedRelease = ExportedRelease & { readonly evidence: Map<Sha256, Uint8Array>; problems?: Promise<Problems> }
 
-/** As `AddressOperations.export`. The first package of a version is preceded by its release and the evidence. */
+/** Implements `AddressOperations.export`. The release and its verification files precede a version's first package. */
 export async function exportPackage(
   id: PackageId,
   { isFirst }: { isFirst: boolean },
@@ -64,27 +64,27 @@ export async function exportPackage(
   return { before, key: archiveKey(id), record, digest: record.digest }
 }
 
-/** Keeps one release with its evidence in memory, and verifies it when its first package arrives. */
+/** Keeps one release and its verification files in memory, and verifies it when its first package arrives. */
 export function startPackageImport(view: View, parts: PackageTransferParts): RecordReader {
   let last: CollectedRelease | undefined
   return (entry) => {
     if (entry.key[0] !== 'providers') return undefined
     if (entry.key.at(-1) === 'release') {
-      const of: CollectedRelease = { release: parseRecord(entry, Release), evidence: new Map() }
-      last = of
-      return { collect: (blob) => collect(of, blob) }
+      const exported: CollectedRelease = { release: parseRecord(entry, Release), evidence: new Map() }
+      last = exported
+      return { collect: (blob) => collectVerificationFile(exported, blob) }
     }
     if (entry.key.at(-2) !== 'archives') return undefined
     const record = parseRecord(entry, ArchiveRecord)
     const { address, version, platform, digest } = record
-    const of = last
-    if (of?.release.address !== address || of.release.version !== version)
+    const exported = last
+    if (exported?.release.address !== address || exported.release.version !== version)
       throw invalidExport(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
     const take: IncomingItem['take'] = async (blob) => {
-      of.problems ??= takeRelease(view, of, parts)
-      const problem = (await of.problems).get(platform)
+      exported.problems ??= importRelease(view, exported, parts)
+      const problem = (await exported.problems).get(platform)
       if (problem !== undefined) throw problem
-      const outcome = await takePackage(record, blob, parts)
+      const outcome = await importPackage(record, blob, parts)
       return findProgram(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
     }
     return { address, version, platform, digest, take }
@@ -92,38 +92,41 @@ export function startPackageImport(view: View, parts: PackageTransferParts): Rec
 }
 
 /** False if the release does not name this blob. */
-async function collect(of: CollectedRelease, { digest, size, bytes }: BlobEntry): Promise<boolean> {
-  const named = [...evidenceFor(of.release)].find((each) => each === digest)
+async function collectVerificationFile(
+  exported: CollectedRelease,
+  { digest, size, bytes }: BlobEntry,
+): Promise<boolean> {
+  const named = [...evidenceFor(exported.release)].find((each) => each === digest)
   if (named === undefined) return false
-  const collected = [...of.evidence.values()].reduce((sum, { length }) => sum + length, 0)
-  if (collected + size > MAX_EVIDENCE_BYTES)
+  const collected = [...exported.evidence.values()].reduce((sum, { length }) => sum + length, 0)
+  if (collected + size > MAX_VERIFICATION_BYTES)
     throw invalidExport(
-      `the verification file ${digest} is too large: the limit is ${MAX_EVIDENCE_BYTES} bytes per release`,
+      `the verification file ${digest} is too large: the limit is ${MAX_VERIFICATION_BYTES} bytes per release`,
     )
   const whole = Buffer.concat(await Array.fromAsync(bytes))
   if (sha256(whole) !== digest) throw invalidExport(`the verification file ${digest} is damaged`)
-  of.evidence.set(named, whole)
+  exported.evidence.set(named, whole)
   return true
 }
 
 /** Returns the problems of single platforms. @throws MirrorError if the whole release is rejected */
-async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
+async function importRelease(view: View, exported: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
   const { cachedProviders, releases } = parts
-  const { address: name, version, spelling } = of.release
+  const { address: name, version, spelling } = exported.release
   const address = parseProviderAddressText(name)
   // `warm --local` adds the programs in version files by itself, so they must not fail an import.
   if (findProgram(name) === undefined) assertOriginAllowed(view, address.hostname)
   const { release: cached, frozen } = await cachedProviders.find({ address, version })
-  if (cached !== undefined) await restoreEvidence(cached, of, parts)
+  if (cached !== undefined) await restoreVerificationFiles(cached, exported, parts)
   // A release that is not frozen may be replaced as a whole.
-  const claim = claimOf(of, frozen && cached)
-  if (claim.platforms.length === 0) return new Map()
-  const listed = { version, spelling, protocols: [], platforms: claim.platforms.map(({ platform }) => platform) }
-  return (await releases.accept(address, listed, claim)).problems
+  const unverified = claimOf(exported, frozen && cached)
+  if (unverified.platforms.length === 0) return new Map()
+  const listed = { version, spelling, protocols: [], platforms: unverified.platforms.map(({ platform }) => platform) }
+  return (await releases.accept(address, listed, unverified)).problems
 }
 
-/** Repairs lost or damaged evidence of a cached release. A sealed mirror has no other source for it. */
-async function restoreEvidence(
+/** Repairs lost or damaged verification files of a cached release. A sealed mirror has no other source for them. */
+async function restoreVerificationFiles(
   cached: Release,
   { evidence }: ExportedRelease,
   { blobs }: PackageTransferParts,
@@ -133,7 +136,7 @@ async function restoreEvidence(
   }
 }
 
-async function takePackage(
+async function importPackage(
   record: ArchiveRecord,
   { size, bytes }: BlobEntry,
   { archives, maxArchiveBytes }: PackageTransferParts,

@@ -29,13 +29,13 @@ export interface ProviderKindParts extends ExplainReleaseParts, PackageTransferP
 /** Providers. An item is a package: one version for one platform. */
 export function createProviderKind(parts: ProviderKindParts): Kind<'provider'> {
   return {
-    at: (address) => providerOperations(address, parts),
+    at: (address) => createAddressOperations(address, parts),
     describe: (items, usageOf) => describePackages(parts, items, usageOf),
     startImport: (view) => startPackageImport(view, parts),
   }
 }
 
-function providerOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
+function createAddressOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
   const { cachedProviders, providerLists, releases, archives, upstreamFor } = parts
   const packageOf = ({ version, platform }: Part): PackageId => {
     if (platform === undefined) throw new Error('a package needs a platform')
@@ -93,7 +93,7 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
   }
 }
 
-/** Leaving ends the download only if no client has joined it. */
+/** Canceling ends the download only if no client has joined it. */
 async function prefetchPackage(
   id: PackageId,
   { maxBytes, shutdown }: { maxBytes: number; shutdown: AbortSignal },
