@@ -26,7 +26,7 @@ function hostsOf(page: string): object {
 const load = (settings: object) => loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
 
 test.each(examples)(
-  'example $index of $page has no warning, and is enforced for both clients',
+  'access example $index of $page has no warning, and is enforced for both clients',
   async ({ settings }) => {
     const config = await load(settings)
     expect(config.accessWarnings).toEqual([])
@@ -52,6 +52,6 @@ test.each(examples)('with strictAccess, a person can be blocked in example $inde
   await expect(load({ ...settings, ...blocked, strictAccess: true })).resolves.toBeDefined()
 })
 
-test.each([...new Set(examples.map(({ page }) => page))])('%s turns strictAccess on', (page) => {
+test.each([...new Set(examples.map(({ page }) => page))])('the access examples of %s enable strictAccess', (page) => {
   expect(blocksOf(page, 'yaml').join('')).toMatch(/^ *strictAccess: true/m)
 })

@@ -26,7 +26,7 @@ async function configure(commands: string, yaml: string): Promise<string[]> {
   return tokens
 }
 
-/** With the address of the mirror here. */
+/** Substitutes the test mirror's address and the token. */
 function adapt(text: string, token = ''): string {
   return text
     .replaceAll(/(?<=[/"])mirror\.example\.com:8443/g, new URL(mirror.url).host)
@@ -39,7 +39,7 @@ async function installs(source: string, options: Omit<WorkspaceOptions, 'provide
   return (await workspace.run(['init'])).code === 0 && (await workspace.installed()).length === 1
 }
 
-describe.runIf(terraformAvailable())('the set-ups of docs/access.md work as they are written', () => {
+describe.runIf(terraformAvailable())('the setups in docs/access.md', () => {
   beforeAll(async () => {
     const origin = opened.use(await startOrigin({ hosts: HOSTS }))
     for (const provider of PROVIDERS) await origin.publish({ provider, version: '1.0.0' })
@@ -47,7 +47,7 @@ describe.runIf(terraformAvailable())('the set-ups of docs/access.md work as they
   })
   afterAll(() => opened.disposeAsync())
 
-  test('each of two teams installs the common providers and its own', async () => {
+  test("each of two teams can install the shared providers and its own, but not the other team's", async () => {
     const [commands = '', yaml = ''] = ['sh', 'yaml'].flatMap((kind) => blocksOf('access.md', kind, 'Static tokens'))
     const client = ['Network mirror', 'Credentials']
       .map((part) => blocksOf('client-configuration.md', 'hcl', part)[0])

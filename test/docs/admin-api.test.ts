@@ -43,24 +43,24 @@ async function run(command: string): Promise<{ status: number; body: string }> {
   return { status: Number(status), body }
 }
 
-describe('the examples of the page', () => {
-  /** Not held, or cancelled already: so says the answer. */
-  const NOT_HERE = /aws|terraform-aws-modules|DELETE .*random/
+describe('the examples in docs/admin-api.md', () => {
+  /** These commands may return 404, because the item is not cached or was already removed. */
+  const MAY_BE_MISSING = /aws|terraform-aws-modules|DELETE .*random/
 
-  test.each(commands)('%s', async (command) => {
+  test.each(commands)('the documented admin API request works: %s', async (command) => {
     const { status, body } = await run(command)
-    if (status === 404 && NOT_HERE.test(command)) expect(body).toMatch(/ITEM_NOT_FOUND/)
+    if (status === 404 && MAY_BE_MISSING.test(command)) expect(body).toMatch(/ITEM_NOT_FOUND/)
     else expect([200, 201, 202, 204], body).toContain(status)
   })
 
-  test('are about every route that there is', async () => {
+  test('the page covers every route of the admin API', async () => {
     const { json } = await askAdmin(mirror, '/openapi.json')
     const missing = Object.entries<object>(json.paths).flatMap(([path, operations]) => {
       const pattern = new RegExp(`\\$ADMIN${path.slice('/admin/api/v1'.length).replaceAll(/\{\w+\}/g, '[^/"?]+')}["?]`)
-      const asked = commands.filter((command) => pattern.test(command)).map(methodOf)
+      const usedMethods = commands.filter((command) => pattern.test(command)).map(methodOf)
       return Object.keys(operations)
         .map((method) => method.toUpperCase())
-        .filter((method) => !asked.includes(method))
+        .filter((method) => !usedMethods.includes(method))
         .map((method) => `${method} ${path}`)
     })
     expect(missing).toEqual([

@@ -31,7 +31,7 @@ async function expectRestored(mirror: TestMirror, digest: string): Promise<void>
   expect(await jobEnd(mirror, id)).toMatchObject({ state: 'done', outcomes: { failed: 0 } })
 }
 
-test('the commands back up a running mirror without its secrets, and restore it', async () => {
+test('the documented commands back up a running mirror without its secrets, and restore it', async () => {
   await using fleet = await openFleet()
   const { origin } = fleet
   const digest = await publishWidget(origin, '1.0.0')

@@ -25,10 +25,10 @@ afterAll(async () => {
 })
 
 describe.skipIf(terraformAvailable() === undefined)('the client configurations of docs/client-configuration.md', () => {
-  test.for(SETUPS)('terraform installs with setup %$', async (setup) => {
+  test.for(SETUPS)('terraform installs a provider with documented setup %$', async (setup) => {
     const cliConfig = (setup + CREDENTIALS).replaceAll(new URL(EXAMPLE).host, new URL(mirror.url).host)
     const providers = { null: { source: 'hashicorp/null' } }
-    // Past the mirror there is nothing: what does not come from it fails.
+    // The dead proxy makes every request fail that bypasses the mirror.
     const env = { HTTPS_PROXY: 'http://127.0.0.1:9' }
     await using workspace = await createWorkspace({ providers, cliConfig, caPem: mirror.caPem, env })
     const run = await workspace.run(['init'])
@@ -37,7 +37,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client configurations o
     expect(await workspace.installed()).toEqual([INSTALLED])
   })
 
-  test('the command that records more platforms does', async () => {
+  test('the documented lock command records hashes for two platforms', async () => {
     const [command = ''] = blocksOf(PAGE, 'sh', 'Lock files').map((text) => text.trim())
     const [, ...args] = command.replaceAll(EXAMPLE, mirror.url).split(' ')
     const providers = { null: { source: 'hashicorp/null' } }
@@ -47,7 +47,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client configurations o
     expect((await workspace.lockFile()).match(/"h1:/g)).toHaveLength(2)
   })
 
-  test('a token of the client is in no log', () => {
+  test("the client's token does not appear in the mirror's log", () => {
     expect(mirror.logText).not.toContain('YOUR_TOKEN')
   })
 })

@@ -20,8 +20,8 @@ test('every example in the help of a command is a valid command line', async () 
   expect(examples.length).toBeGreaterThan(80)
   for (const example of examples.filter((line) => line.startsWith('terramirror '))) {
     const [line = ''] = example.split(/ [|>]+ /)
-    const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
-    await expect(program.parseAsync(words, { from: 'user' }), example).resolves.toBe(program)
-    expect(Object.values(COMMAND_GROUPS).flat()).toContain(words[0])
+    const args = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
+    await expect(program.parseAsync(args, { from: 'user' }), example).resolves.toBe(program)
+    expect(Object.values(COMMAND_GROUPS).flat()).toContain(args[0])
   }
 })

@@ -38,7 +38,6 @@ interface HelpText {
 
 type SharedOptions = HelpText & { readonly name: string }
 
-/** The real command line, with every command loaded. */
 export function loadProgram(): Promise<Command> {
   // The help would name the mirror of the developer's own login.
   process.env.TERRAMIRROR_CONFIG_DIR = '/nonexistent'

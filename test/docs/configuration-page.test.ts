@@ -9,45 +9,48 @@ import { isSetting, listKeys, renderConfigurationPage } from './configuration-pa
 
 const keys = listKeys()
 const settings = keys.filter(isSetting).map((key) => ({ ...key, name: key.path.join('.') }))
-let folder: string
+let directory: string
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'terramirror-reference-'))
-  await writeFile(join(folder, 'git-token'), 'git-secret\n')
-  await writeFile(join(folder, 'admin-token'), 'admin-secret\n')
+  directory = await mkdtemp(join(tmpdir(), 'terramirror-reference-'))
+  await writeFile(join(directory, 'git-token'), 'git-secret\n')
+  await writeFile(join(directory, 'admin-token'), 'admin-secret\n')
 })
-afterAll(() => rm(folder, { recursive: true }))
+afterAll(() => rm(directory, { recursive: true }))
 
 test('docs/configuration.md is what `npm run docs` writes', () => {
   expect(readFileSync(new URL('../../docs/configuration.md', import.meta.url), 'utf8')).toBe(renderConfigurationPage())
 })
 
 test.each(keys.filter(({ path }) => path.at(-1) !== '*').map(({ path, ...key }) => ({ name: path.join('.'), ...key })))(
-  '$name has a description in the schema (.describe or .meta)',
+  'the setting $name has a description in the schema (.describe or .meta)',
   ({ description }) => {
     expect(description).toMatch(/^[A-Z`].*\.$/)
   },
 )
 
-describe('every example of the page', () => {
-  test.each(settings.filter((key) => key.default === undefined))('$name has one', ({ example }) => {
-    expect(example).toBeDefined()
-  })
+describe('the examples in docs/configuration.md', () => {
+  test.each(settings.filter((key) => key.default === undefined))(
+    'the setting $name, which has no default, has an example',
+    ({ example }) => {
+      expect(example).toBeDefined()
+    },
+  )
 
   test.each(settings.filter(({ example }) => example !== undefined))(
-    '$name loads cleanly',
+    'the example for the setting $name loads without access warnings',
     async ({ path, example }) => {
       const name = path[0] === 'programs' ? 'tofu' : 'a.example'
       const whole = path.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), example)
-      await writeFile(join(folder, 'config.yaml'), stringify(completed(whole)))
+      await writeFile(join(directory, 'config.yaml'), stringify(withRequiredSettings(whole)))
       const env = { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
-      expect((await loadConfig({ set: [], cwd: folder, env })).accessWarnings).toEqual([])
+      expect((await loadConfig({ set: [], cwd: directory, env })).accessWarnings).toEqual([])
     },
   )
 })
 
-/** A certificate has two files, and so has a git host by ssh: if an example names one, the other is added. Git hosts need `include`. */
-function completed(config: unknown): unknown {
+/** Adds the settings that an example depends on, such as a certificate's key file or a git host's `include`. */
+function withRequiredSettings(config: unknown): unknown {
   const {
     listen: { tls } = {},
     hosts,

@@ -2,9 +2,7 @@ import { z } from 'zod'
 import { createSections } from '../../src/config/schema.ts'
 import { listKeyPaths, recordValue, schemaBranches, schemaKeys, unwrapSchema } from '../../src/config/schema-path.ts'
 
-/*
- * docs/configuration.md from the schema. `npm run docs` writes it; a test fails when it is out of date.
- */
+/** Generates docs/configuration.md from the schema for `npm run docs`. A test fails if the page is out of date. */
 
 const INTRODUCTION = `# Configuration
 
@@ -30,7 +28,6 @@ do not start a server ignore it unless most of those keys are settings, except f
 - \`HOST\` below stands for any host name.
 `
 
-/** One key, as the page has it. */
 export interface KeyReference {
   readonly path: readonly string[]
   readonly description: string | undefined
@@ -41,7 +38,7 @@ export interface KeyReference {
   readonly example: unknown
 }
 
-/** Every key of the configuration, sections included, in the order of the schema. Named policies repeat those of `policy`. */
+/** Every setting and section, in the order of the schema. Skips named policies, which repeat `policy`. */
 export function listKeys(): KeyReference[] {
   const sections = createSections('/')
   return listKeyPaths(sections)
@@ -53,7 +50,6 @@ export function listKeys(): KeyReference[] {
     })
 }
 
-/** The whole page. */
 export function renderConfigurationPage(): string {
   const keys = listKeys()
   const top = keys.filter(({ path }) => path.length === 1)
@@ -107,7 +103,7 @@ function metaOf(schema: z.core.$ZodType) {
   return { kind: text(kind), description: text(description), example }
 }
 
-/** The kind that the schema or anything inside its wrappers names, else what its form tells. */
+/** The `kind` in the metadata of the schema or a wrapped schema, or else one derived from its type. */
 function kindOf(schema: z.core.$ZodType): string {
   for (let inner: z.core.$ZodType | undefined = schema; inner !== undefined; inner = innerOf(inner)) {
     const { kind } = metaOf(inner)

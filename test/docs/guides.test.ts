@@ -37,15 +37,18 @@ module "from_git" {
 const key = new IssuerKey('RS256')
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
-let folder: string
+let directory: string
 let runner: JobRunner
 let issuer: string
 
-const server = (name: string) => Machine.create(join(folder, name), S3_ENV)
+const server = (name: string) => Machine.create(join(directory, name), S3_ENV)
 /** A machine whose proxy lets it reach nothing but localhost. */
-const client = (name: string) => Machine.create(join(folder, name), runner.env)
+const client = (name: string) => Machine.create(join(directory, name), runner.env)
 
-/** Writes a guide's `config.yaml` with free loopback ports, and the test origin in place of the Internet. Returns a function that puts those ports into a script. */
+/**
+ * Writes a guide's `config.yaml` with free loopback ports, and the test origin instead of the Internet. Returns a
+ * function that puts those ports into a script.
+ */
 async function configure(machine: Machine, yaml: string): Promise<(script: string) => string> {
   const [port, adminPort] = await freePorts(2)
   const config = parse(yaml)
@@ -54,7 +57,7 @@ async function configure(machine: Machine, yaml: string): Promise<(script: strin
   config.admin = { listen: { port: adminPort } }
   if (config.mode !== 'sealed') {
     const { address } = origin
-    config.upstream = { caFile: join(folder, 'origin', 'ca.pem') }
+    config.upstream = { caFile: join(directory, 'origin', 'ca.pem') }
     config.origins = { ...config.origins, ...Object.fromEntries(REGISTRIES.map((host) => [host, { address }])) }
     for (const identity of config.auth?.identities ?? []) identity.address = address
     if (config.git) Object.assign(config.git['github.com'], { address, url: 'https://github.com/git/' })
@@ -73,9 +76,9 @@ function copy(path: string, from: Machine, to: Machine): Promise<void> {
   return cp(join(from.home, path), join(to.home, basename(path)))
 }
 
-describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the guides work as written', () => {
+describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the guides', () => {
   beforeAll(async () => {
-    folder = opened.use(await makeTempFolder()).path
+    directory = opened.use(await makeTempFolder()).path
     origin = opened.use(await startOrigin({ hosts: [...REGISTRIES, 'github.com'] }))
     await (await server('origin')).write('ca.pem', origin.caPem)
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
@@ -88,12 +91,14 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     origin.serveGit('acme/net', { path: repository.path, login: 'x-access-token:github-secret' })
     const claims = { repository_owner_id: '1234567', namespace_id: '1234567' }
     const issueJwt = (aud: string) => key.jwt({ ...claims, iss: issuer, aud })
-    runner = opened.use(await JobRunner.start({ folder, issueJwt }))
+    runner = opened.use(await JobRunner.start({ folder: directory, issueJwt }))
   })
   afterAll(() => opened.disposeAsync())
 
   // The packaging tests cover the blocks that install the program.
-  test('a company mirror, a published module, and a sealed mirror', { timeout: TIMEOUT_MS }, async () => {
+  test('the guides set up a company mirror, publish a module and fill an air-gapped mirror', {
+    timeout: TIMEOUT_MS,
+  }, async () => {
     const [createToken = '', start = ''] = blocksOf('company-setup.md', 'sh')
     const [online, laptop] = [await server('online'), await client('laptop')]
     const printed = await online.run(createToken)
@@ -151,7 +156,9 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     expect(await fresh.run(atSealed(connect))).toContain(INITIALIZED)
   })
 
-  test('CI jobs that authenticate with OIDC', { timeout: TIMEOUT_MS }, async () => {
+  test('the GitHub and GitLab jobs of the CI guide authenticate with OIDC and run init', {
+    timeout: TIMEOUT_MS,
+  }, async () => {
     const [settings = '', github = '', gitlab = ''] = blocksOf('ci.md', 'yaml')
     const [port] = await freePorts(1)
     const jobs = await client('jobs')
@@ -183,7 +190,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     expect(await jobs.run(commands, ofGitlab.env)).toContain(INITIALIZED)
   })
 
-  test('two replicas that share a bucket', { timeout: TIMEOUT_MS }, async () => {
+  test('the high availability guide sets up two replicas that share a bucket', { timeout: TIMEOUT_MS }, async () => {
     const [createSecrets = '', start = '', warm = '', list = ''] = blocksOf('high-availability.md', 'sh')
     await using s3 = await startS3('memory')
     const yaml = blocksOf('high-availability.md', 'yaml')
@@ -199,7 +206,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
       await replica.write('tls.key', certificate.key)
     }
     await first.run(`${createSecrets}export -p | grep TERRAMIRROR_ > ../secrets`)
-    const secrets = await readFile(join(folder, 'secrets'), 'utf8')
+    const secrets = await readFile(join(directory, 'secrets'), 'utf8')
     await using _ = await second.serve(secrets + start)
     {
       await using _ = await first.serve(secrets + start)

@@ -46,7 +46,7 @@ test('the schema accepts every value that the mirror accepts for a setting, and 
   }
 })
 
-test('origins and hosts may be lists', () => {
+test('the JSON Schema accepts lists for the origins and hosts settings', () => {
   const config = { origins: ['a.example', { 'b.example': { token: 'b' } }], hosts: [{ 'c.example': null }] }
   expect(sections.safeParse(withHostMaps(config)).success).toBe(true)
   expect(problemsOf(config)).toEqual([])
@@ -69,7 +69,7 @@ test.each([
   'policy:',
   'policies: { a: { providers: { include: hashicorp/* } } }',
   'metrics: { perProvider: maybe }',
-])('the schema rejects `%s`, as the mirror does', (yaml) => {
+])('the JSON Schema rejects the configuration `%s`, as the mirror does', (yaml) => {
   expect(sections.safeParse(withHostMaps(parse(yaml))).success).toBe(false)
   expect(problemsOf(parse(yaml))).not.toEqual([])
 })

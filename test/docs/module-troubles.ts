@@ -4,34 +4,34 @@ import { registryBase } from '../fixtures/registry-client.ts'
 import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { HOST, MODULE_FILES, SEALED_MODULE, type Stage, type Trouble } from './trouble-stage.ts'
 
-/** Problems with modules. The slowest comes first, because the others run at the same time. */
+/** The slowest scenario comes first, because the others run concurrently with it. */
 export const MODULE_TROUBLES: Readonly<Record<string, Trouble>> = {
-  'module-download-failed': (stage, source) => {
+  'module-download-failed': (setup, source) => {
     const location = '/files/huge.zip'
     // Clients get the location after 8 seconds, and then wait for the archive.
-    stage.origin.fault({ when: ({ url }) => url === location }, { delayMs: 9_000, status: 404 })
-    return { module: publish(stage, source, location), env: { TF_REGISTRY_CLIENT_TIMEOUT: '60' } }
+    setup.origin.fault({ when: ({ url }) => url === location }, { delayMs: 9_000, status: 404 })
+    return { module: publish(setup, source, location), env: { TF_REGISTRY_CLIENT_TIMEOUT: '60' } }
   },
-  'module-source-refused': (stage, source) => ({
-    module: publish(stage, source, `s3::https://${HOST}/modules/net.zip`),
+  'module-source-refused': (setup, source) => ({
+    module: publish(setup, source, `s3::https://${HOST}/modules/net.zip`),
   }),
-  'module-private-git': (stage, source) => {
-    stage.origin.serveGit('acme/private', { path: '/nowhere', login: 'x-access-token:a-token' })
-    return { module: publish(stage, source, `git::https://${HOST}/git/acme/private.git?ref=v1.0.0`) }
+  'module-private-git': (setup, source) => {
+    setup.origin.serveGit('acme/private', { path: '/nowhere', login: 'x-access-token:a-token' })
+    return { module: publish(setup, source, `git::https://${HOST}/git/acme/private.git?ref=v1.0.0`) }
   },
-  'module-tag-moved': async (stage, source) => {
-    const repository = stage.opened.use(await GitRepository.make())
-    stage.origin.serveGit('acme/moved', repository)
+  'module-tag-moved': async (setup, source) => {
+    const repository = setup.opened.use(await GitRepository.make())
+    setup.origin.serveGit('acme/moved', repository)
     await repository.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
-    const module = publish(stage, source, `git::https://${HOST}/git/acme/moved.git?ref=v1.0.0`)
-    await askModule(stage.plain, module.source, '1.0.0')
+    const module = publish(setup, source, `git::https://${HOST}/git/acme/moved.git?ref=v1.0.0`)
+    await askModule(setup.plain, module.source, '1.0.0')
     await repository.commit({ 'main.tf': '# after\n' })
     repository.git('tag', '--force', 'v1.0.0')
-    return { module, cliConfig: hostConfig(HOST, { 'modules.v1': moduleBase(stage.plain.url, HOST) }) }
+    return { module, cliConfig: hostConfig(HOST, { 'modules.v1': moduleBase(setup.plain.url, HOST) }) }
   },
   'module-not-found': (_, source) => ({ module: { source: `${source}/aws` } }),
-  'module-version-not-found': (stage, source) => ({
-    module: { ...publish(stage, source, MODULE_FILES), version: '2.0.0' },
+  'module-version-not-found': (setup, source) => ({
+    module: { ...publish(setup, source, MODULE_FILES), version: '2.0.0' },
   }),
   'module-sealed': ({ sealed }) => ({ module: { source: SEALED_MODULE, version: '1.1.0' }, url: sealed.baseUrl }),
   'modules-not-offered': ({ mirror }, source) => ({
@@ -44,7 +44,7 @@ export const MODULE_TROUBLES: Readonly<Record<string, Trouble>> = {
   }),
 }
 
-/** Publishes version 1.0.0 of the module of a problem. Returns the call of it. */
+/** Publishes version 1.0.0 of a scenario's module, and returns a call of that module. */
 function publish({ origin }: Stage, source: string, location: string): ModuleCall {
   const module = `${source}/aws`
   origin.publishModule({ module, version: '1.0.0', location })

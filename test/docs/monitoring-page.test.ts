@@ -10,7 +10,7 @@ test('docs/monitoring.md has the table of metrics that `npm run docs` writes', (
   for (const { name } of listMetrics()) expect(page).toContain(`| \`${name}\` |`)
 })
 
-test('every metric that the page speaks of exists', () => {
+test('every metric that docs/monitoring.md mentions exists', () => {
   const known = listMetrics().map(({ name }) => name)
   const named = [...page.matchAll(/`(terramirror_\w+)`/g)].map(([, name]) => name)
   expect(named.length).toBeGreaterThan(known.length)

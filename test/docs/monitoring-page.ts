@@ -3,7 +3,7 @@ import { listMetrics } from '../server/monitoring/metric-names.ts'
 const START = '<!-- metrics: written by `npm run docs` -->\n'
 const END = '<!-- end of metrics -->'
 
-/** The page with its table of metrics as the code has them; all else on it is written by hand. */
+/** Regenerates the table of metrics. The rest of the page is not generated. */
 export function renderMonitoringPage(page: string): string {
   const [before = '', rest = ''] = page.split(START)
   const [, after] = rest.split(END)

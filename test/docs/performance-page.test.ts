@@ -6,18 +6,18 @@ import { told } from '../bench/row.ts'
 const read = (page: string): string => readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8')
 const sections = parseFigures(read('internals/performance-figures.md'))
 
-test('both pages are what the benchmark writes from their figures', () => {
+test('both performance pages match what the benchmark generates from the recorded figures', () => {
   expect(formatFigures(sections)).toBe(read('internals/performance-figures.md'))
   expect(replaceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
 })
 
-test('a section that is measured again replaces only itself', () => {
+test('measuring one benchmark section again leaves the other sections unchanged', () => {
   const start = { title: 'Startup', method: 'Again.', rows: [told('a | b', '1 s')] }
   const written = parseFigures(formatFigures(replaceSections(sections, [start])))
   expect(written).toEqual(sections.map((each) => (each.title === 'Startup' ? start : each)))
 })
 
-test('the size of a machine follows from a morning of CI', () => {
+test('the sizing table is computed from the benchmark "A morning of CI"', () => {
   const rows = [
     told('archives of one `init`', '50 MB'),
     told('cached, `init`s', '500 per minute'),

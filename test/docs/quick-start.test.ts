@@ -20,37 +20,37 @@ const commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = '']
 const [start = '', project = '', client = '', look = '', startSealed = '', again = '', testRegistry = ''] = commands
 
 /** A clone with its packages, a free port in place of 8443, and a test origin that plays registry.terraform.io. */
-interface Place {
+interface Sandbox {
   readonly clone: string
   readonly home: string
   readonly port: number
 }
 
 test.skipIf(terraformAvailable() === undefined)(
-  'docs/quick-start.md does what it says, command by command',
+  'the commands in docs/quick-start.md work as written',
   async () => {
     expect(commands).toHaveLength(7)
     expect(start).toBe('npm ci && npm start\n')
-    // Its own test runs what it prints.
+    // A separate test runs the commands that this one prints.
     expect(testRegistry).toBe('npm run origin\n')
     await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
     await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
-    await using folder = await makeTempFolder()
-    const place = await clone(folder.path, origin)
-    // What follows in one terminal is one shell: variables and folder stay.
-    const terminal = adapt(`${project}\n${client}`, place)
+    await using directory = await makeTempFolder()
+    const sandbox = await clone(directory.path, origin)
+    // Commands of one terminal run in one shell, so they share variables and the working directory.
+    const terminal = adapt(`${project}\n${client}`, sandbox)
     {
-      await using mirror = await startMirror('npm start', place)
-      // Before the seconds of silence in which it builds.
+      await using mirror = await startMirror('npm start', sandbox)
+      // This line must come before the build, which prints nothing for seconds.
       expect(mirror.output).toMatch(/^\n?(> .*\n)*\n?Building the program…\n/)
-      const first = await run(terminal, place)
+      const first = await run(terminal, sandbox)
       expect(first.output).toMatch(/Installed hashicorp\/null v3\.2\.4 \(verified checksum\)/)
-      expect(await run(adapt(look, place), place)).toEqual({ code: 0, output: '{"versions":{"3.2.4":{}}}' })
+      expect(await run(adapt(look, sandbox), sandbox)).toEqual({ code: 0, output: '{"versions":{"3.2.4":{}}}' })
     }
     await origin.stop()
     {
-      await using _ = await startMirror(startSealed.trim(), place)
-      const second = await run(`${terminal.replace('terraform init', '')}\n${again}`, place)
+      await using _ = await startMirror(startSealed.trim(), sandbox)
+      const second = await run(`${terminal.replace('terraform init', '')}\n${again}`, sandbox)
       expect(second.output).toContain('Terraform has been successfully initialized')
       expect(second.output).toContain('Installed hashicorp/null v3.2.4')
     }
@@ -59,36 +59,36 @@ test.skipIf(terraformAvailable() === undefined)(
   120_000,
 )
 
-async function clone(folder: string, origin: TestOrigin): Promise<Place> {
-  const place = { clone: join(folder, 'terramirror'), home: join(folder, 'home'), port: await freePort() }
-  await mkdir(place.home)
-  const wanted = (source: string) => source === ROOT || !NOT_CLONED.includes(basename(source))
-  await cp(ROOT, place.clone, { recursive: true, filter: wanted })
-  await symlink(join(ROOT, 'node_modules'), join(place.clone, 'node_modules'))
-  await writeFile(join(folder, 'origin-ca.pem'), origin.caPem)
-  const registry = { address: origin.address, caFile: join(folder, 'origin-ca.pem') }
+async function clone(directory: string, origin: TestOrigin): Promise<Sandbox> {
+  const sandbox = { clone: join(directory, 'terramirror'), home: join(directory, 'home'), port: await freePort() }
+  await mkdir(sandbox.home)
+  const isCloned = (source: string) => source === ROOT || !NOT_CLONED.includes(basename(source))
+  await cp(ROOT, sandbox.clone, { recursive: true, filter: isCloned })
+  await symlink(join(ROOT, 'node_modules'), join(sandbox.clone, 'node_modules'))
+  await writeFile(join(directory, 'origin-ca.pem'), origin.caPem)
+  const registry = { address: origin.address, caFile: join(directory, 'origin-ca.pem') }
   const config = {
-    listen: { port: place.port },
+    listen: { port: sandbox.port },
     admin: { listen: { port: 0 } },
     origins: { 'registry.terraform.io': registry },
   }
-  await writeFile(join(place.clone, 'config.yaml'), stringify(config))
-  return place
+  await writeFile(join(sandbox.clone, 'config.yaml'), stringify(config))
+  return sandbox
 }
 
-function adapt(command: string, { clone, port }: Place): string {
+function adapt(command: string, { clone, port }: Sandbox): string {
   return command.replaceAll('8443', String(port)).replaceAll('/path/to/terramirror', clone)
 }
 
-function environment({ home }: Place): NodeJS.ProcessEnv {
+function environment({ home }: Sandbox): NodeJS.ProcessEnv {
   return { ...BASE_ENV, HOME: home, CHECKPOINT_DISABLE: '1' }
 }
 
 /** Runs a command in the clone until the mirror serves; disposing is Ctrl-C. */
-async function startMirror(command: string, place: Place): Promise<AsyncDisposable & { readonly output: string }> {
+async function startMirror(command: string, sandbox: Sandbox): Promise<AsyncDisposable & { readonly output: string }> {
   const child = spawn('bash', ['-c', command], {
-    cwd: place.clone,
-    env: environment(place),
+    cwd: sandbox.clone,
+    env: environment(sandbox),
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe'],
   })
@@ -109,17 +109,17 @@ async function startMirror(command: string, place: Place): Promise<AsyncDisposab
   return {
     output,
     async [Symbol.asyncDispose]() {
-      // As a terminal does: to all processes of the job.
+      // Signals the whole process group, as a terminal does.
       process.kill(-(child.pid ?? 0), 'SIGINT')
       await ended
     },
   }
 }
 
-async function run(script: string, place: Place): Promise<{ code: number; output: string }> {
+async function run(script: string, sandbox: Sandbox): Promise<{ code: number; output: string }> {
   const child = spawn('bash', ['-e', '-c', script], {
-    cwd: place.home,
-    env: environment(place),
+    cwd: sandbox.home,
+    env: environment(sandbox),
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: 60_000,
   })

@@ -16,48 +16,48 @@ import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 /** The registry that the page's examples are about. */
 export const HOST = 'registry.acme.example'
-/** A registry of the same server that wants a token, which the mirror does not have. */
+/** A registry on the same server that requires a token, which the mirror does not have. */
 export const PRIVATE_HOST = 'private.acme.example'
-/** A registry of the same server, for what would put all requests to a host on hold. */
+/** A separate registry on the same server, because a rate limit delays all requests to its host. */
 export const LIMITED_HOST = 'limited.acme.example'
-/** A registry whose certificate nobody vouches for. */
+/** A registry whose certificate is not trusted. */
 export const UNTRUSTED_HOST = 'untrusted.acme.example'
 
-/** A module with the versions 1.0.0 and 1.1.0. The sealed mirror holds the first, and nothing else. */
+/** A module with the versions 1.0.0 and 1.1.0. The sealed mirror has cached only the first. */
 export const SEALED_MODULE = `${HOST}/acme/module-sealed/aws`
 
 const DAY_MS = 86_400_000
 
-/** All that goes wrong on one stage: an origin, mirrors of it, and servers that stand in the way. */
+/** The servers that all scenarios share: an origin, several mirrors of it, and broken servers. */
 export interface Stage extends AsyncDisposable {
   readonly origin: TestOrigin
   readonly mirror: TestMirror
-  /** Sealed, and empty but for a version of `SEALED_MODULE`. */
+  /** Sealed, and empty except for one version of `SEALED_MIRROR_MODULE`. */
   readonly sealed: TestMirror
   /** No archive fits on its disk. */
   readonly full: TestMirror
   /** Needs a token. */
   readonly guarded: TestMirror
-  /** Plain http; and it asks the origin each time. */
+  /** Uses plain http, and queries the origin for every version list. */
   readonly plain: TestMirror
-  /** Base URLs of servers that are no mirror, by what is wrong with them. */
-  readonly imposters: Record<Imposter, string>
-  /** What clients must trust to get past TLS, wherever they go. */
+  /** Base URLs of servers that are not mirrors, by their defect. */
+  readonly brokenServers: Record<Imposter, string>
+  /** The CA certificates of all these servers. */
   readonly caPem: string
-  /** For what a trouble opens: closed with the stage. */
+  /** Resources that scenarios open. They are closed with the setup. */
   readonly opened: AsyncDisposableStack
   /** Everything that any of the mirrors logged, in the text format. */
   log(): string
 }
 
 /** What is wrong with a server in the mirror's place. */
-export type Imposter = (typeof IMPOSTERS)[number]
-const IMPOSTERS = [
+export type Imposter = (typeof BROKEN_SERVER_KINDS)[number]
+const BROKEN_SERVER_KINDS = [
   ...(['expired', 'notYetValid', 'otherName', 'hangsUp'] as const),
   ...(['html', 'plainText', 'login', 'forbidden', 'altered', 'silent', 'torn'] as const),
 ] as const
 
-/** Opens everything. The caller disposes. */
+/** The caller must dispose of the result. */
 export async function openStage(): Promise<Stage> {
   await using opened = new AsyncDisposableStack()
   const authority = await createTestAuthority()
@@ -69,16 +69,16 @@ export async function openStage(): Promise<Stage> {
     return opened.use(await startMirror({ origin, config: { log, upstream: { retries: 0 }, ...config }, ...more }))
   }
   const mirror = await start({ origins: { [UNTRUSTED_HOST]: { address: origin.address } } })
-  const sealed = await start({ mode: 'sealed' }, { folder: await folderWithModule(opened, origin) })
+  const sealed = await start({ mode: 'sealed' }, { folder: await prepareCachedModule(opened, origin) })
   const full = await start({}, { wrapBlobs: withoutSpace })
   const guarded = await start({ auth: {} })
   const plain = await start({ listen: { port: 0, tls: 'off' }, freshness: { versions: '0s' } })
-  const imposters = {} as Record<Imposter, string>
-  for (const imposter of IMPOSTERS) imposters[imposter] = await startImposter(imposter, { authority, opened })
+  const brokenServers = {} as Record<Imposter, string>
+  for (const kind of BROKEN_SERVER_KINDS) brokenServers[kind] = await startBrokenServer(kind, { authority, opened })
   const mirrors = [mirror, sealed, full, guarded, plain]
   const resources = opened.move()
   return {
-    ...{ origin, mirror, sealed, full, guarded, plain, imposters },
+    ...{ origin, mirror, sealed, full, guarded, plain, brokenServers },
     opened: resources,
     caPem: [authority.caPem, ...mirrors.map(({ caPem }) => caPem)].join('\n'),
     log: () => mirrors.map(({ logText }) => logText).join(''),
@@ -86,11 +86,11 @@ export async function openStage(): Promise<Stage> {
   }
 }
 
-/** Where the origin has the files of a module, as an archive. */
+/** The path of a module archive at the origin. */
 export const MODULE_FILES = '/files/module.zip'
 
-/** The folder of a mirror that fetched `SEALED_MODULE`, and has ended. */
-async function folderWithModule(opened: AsyncDisposableStack, origin: TestOrigin): Promise<string> {
+/** Returns the directory of a stopped mirror that has cached `SEALED_MIRROR_MODULE`. */
+async function prepareCachedModule(opened: AsyncDisposableStack, origin: TestOrigin): Promise<string> {
   const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# a module\n') })
   origin.page(HOST, MODULE_FILES, fileReply(body, sha256))
   for (const version of ['1.0.0', '1.1.0']) {
@@ -102,20 +102,20 @@ async function folderWithModule(opened: AsyncDisposableStack, origin: TestOrigin
   return path
 }
 
-/** Puts one thing wrong, and gives what the client asks for then. */
-export type Trouble = (stage: Stage, source: string) => Promise<Partial<ClientOptions>> | Partial<ClientOptions>
+/** Causes one failure, and returns the client options that run into it. */
+export type Trouble = (setup: Stage, source: string) => Promise<Partial<ClientOptions>> | Partial<ClientOptions>
 
-/** What a client asks for, and how; everything else is as in the quick start. */
+/** What a client requests, and how. Everything else is as in the quick start. */
 export interface ClientOptions {
   readonly source: string
   /** Called instead of requiring the provider `source`, through a `host` block beside the network mirror. */
   readonly module?: ModuleCall
   readonly version?: string
-  /** Base URL of the network mirror; default that of `stage.mirror`. */
+  /** Base URL of the network mirror. Default: that of `setup.mirror`. */
   readonly url?: string
-  /** Instead of a network mirror alone. */
+  /** Replaces the default CLI configuration. */
   readonly cliConfig?: string
-  /** Default: everything that is on the stage. */
+  /** Default: all CAs of the setup. */
   readonly caPem?: string
   readonly env?: Readonly<Record<string, string>>
   /** Text of a lock file to begin with. */
@@ -124,14 +124,14 @@ export interface ClientOptions {
   readonly commands?: readonly (readonly string[])[]
 }
 
-/** Runs the real CLI and gives all that it printed. */
-export async function runClient(stage: Stage, options: ClientOptions): Promise<string> {
-  const { source, module, version, url = stage.mirror.baseUrl, commands = [['init']] } = options
+/** Runs the real CLI and returns its output. */
+export async function runClient(setup: Stage, options: ClientOptions): Promise<string> {
+  const { source, module, version, url = setup.mirror.baseUrl, commands = [['init']] } = options
   const base = url.replace(/providers\/$/, '')
   await using workspace = await createWorkspace({
     providers: module ? {} : { widget: { source, ...(version === undefined ? {} : { version }) } },
     cliConfig: options.cliConfig ?? (module ? recommendedConfig(base, HOST) : networkMirrorConfig(url)),
-    caPem: options.caPem ?? stage.caPem,
+    caPem: options.caPem ?? setup.caPem,
     env: options.env ?? {},
   })
   if (module !== undefined) await writeFile(join(workspace.dir, 'main.tf'), moduleCalls({ net: module }))
@@ -141,7 +141,7 @@ export async function runClient(stage: Stage, options: ClientOptions): Promise<s
   return output.replaceAll(join(workspace.dir, '..'), '/home/you')
 }
 
-/** Archives are created, evidence is put: so this disk is full for archives alone. */
+/** Archives use `create`, and checksums and signatures use `put`, so this disk is full only for archives. */
 function withoutSpace(blobs: BlobStore): BlobStore {
   const full = () => new MirrorError('STORAGE_FULL', 'Cannot write: the disk is full.', { operation: 'write' })
   return new Proxy(blobs, {
@@ -153,18 +153,18 @@ function withoutSpace(blobs: BlobStore): BlobStore {
   })
 }
 
-interface ImposterParts {
+interface BrokenServerParts {
   readonly authority: TestAuthority
   readonly opened: AsyncDisposableStack
 }
 
-async function startImposter(imposter: Imposter, { authority, opened }: ImposterParts): Promise<string> {
-  const names = imposter === 'otherName' ? ['mirror.acme.example'] : ['localhost', '127.0.0.1']
-  const certificate = await authority.issue(names, validityOf(imposter))
+async function startBrokenServer(kind: Imposter, { authority, opened }: BrokenServerParts): Promise<string> {
+  const names = kind === 'otherName' ? ['mirror.acme.example'] : ['localhost', '127.0.0.1']
+  const certificate = await authority.issue(names, validityOf(kind))
   const server = createServer(certificate, (request, response) => {
-    if (imposter === 'silent') return
-    const { status = 200, type = 'application/json', body } = answerOf(imposter, request.url ?? '/')
-    if (imposter !== 'torn' || type === 'application/json') {
+    if (kind === 'silent') return
+    const { status = 200, type = 'application/json', body } = getResponse(kind, request.url ?? '/')
+    if (kind !== 'torn' || type === 'application/json') {
       response.writeHead(status, { 'content-type': type }).end(body)
       return
     }
@@ -172,25 +172,25 @@ async function startImposter(imposter: Imposter, { authority, opened }: Imposter
     if (request.method === 'HEAD') response.end()
     else response.write(body, () => response.destroy())
   })
-  if (imposter === 'hangsUp') server.on('connection', (socket) => socket.destroy())
+  if (kind === 'hangsUp') server.on('connection', (socket) => socket.destroy())
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   opened.defer(() => closeServer(server))
   return `https://localhost:${(server.address() as AddressInfo).port}/providers/`
 }
 
-function validityOf(imposter: Imposter) {
+function validityOf(kind: Imposter) {
   const at = (days: number) => new Date(Date.now() + days * DAY_MS)
-  if (imposter === 'expired') return { notBefore: at(-90), notAfter: at(-1) }
-  if (imposter === 'notYetValid') return { notBefore: at(1), notAfter: at(90) }
+  if (kind === 'expired') return { notBefore: at(-90), notAfter: at(-1) }
+  if (kind === 'notYetValid') return { notBefore: at(1), notAfter: at(90) }
   return undefined
 }
 
-function answerOf(imposter: Imposter, url: string): { status?: number; type?: string; body: string } {
-  if (imposter === 'login') return { status: 401, body: '{}' }
-  if (imposter === 'forbidden') return { status: 403, type: 'text/html', body: '<h1>Access denied</h1>' }
-  if (imposter === 'html') return { type: 'text/html', body: '<h1>Sign in to the network</h1>' }
-  if (imposter === 'plainText') return { type: 'text/plain', body: '{"versions":{"1.0.0":{}}}' }
+function getResponse(kind: Imposter, url: string): { status?: number; type?: string; body: string } {
+  if (kind === 'login') return { status: 401, body: '{}' }
+  if (kind === 'forbidden') return { status: 403, type: 'text/html', body: '<h1>Access denied</h1>' }
+  if (kind === 'html') return { type: 'text/html', body: '<h1>Sign in to the network</h1>' }
+  if (kind === 'plainText') return { type: 'text/plain', body: '{"versions":{"1.0.0":{}}}' }
   if (url.endsWith('/index.json')) return { body: '{"versions":{"1.0.0":{}}}' }
   if (!url.endsWith('.json')) return { type: 'application/zip', body: 'scanned' }
   const archive = { url: 'widget.zip', hashes: [`zh:${'0'.repeat(64)}`] }

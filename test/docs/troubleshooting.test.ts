@@ -13,22 +13,22 @@ import { makeTempFolder } from '../server/store/temp-folder.ts'
 import { openStage, type Stage } from './trouble-stage.ts'
 import { makeTrouble, TROUBLES } from './troubles.ts'
 
-/** A row of the page: what clients print in one trouble. */
+/** A row of the page: what clients print in one scenario. */
 interface Row {
   readonly trouble: string
-  /** Any of them. Some rows have other words for OpenTofu. */
+  /** Any of these may match. Some rows have different messages for OpenTofu. */
   readonly quotations: readonly string[]
 }
 
 const page = readFileSync(new URL('../../docs/troubleshooting.md', import.meta.url), 'utf8')
 const rows = [...page.matchAll(/^\| <!-- run: ([\w-]+) --> (.*?) \| /gm)].map(([, trouble = '', cell = '']): Row => {
   const [terraform = '', tofu = terraform] = cell.split('OpenTofu:')
-  const words = CLIENT?.product === 'OpenTofu' ? tofu : terraform
-  return { trouble, quotations: [...words.matchAll(/`(.+?)`/g)].flatMap(([, text = '']) => text) }
+  const messages = CLIENT?.product === 'OpenTofu' ? tofu : terraform
+  return { trouble, quotations: [...messages.matchAll(/`(.+?)`/g)].flatMap(([, text = '']) => text) }
 })
 
-/** Troubles with the same words as another one, whose row explains both. */
-const SAME_WORDS = {
+/** Scenarios with the same message as another one, whose row explains both. */
+const SAME_MESSAGE_AS = {
   'media-type': 'sign-in-page',
   'credentials-wanted': 'token-missing',
   'front-forbids': 'token-missing',
@@ -36,12 +36,12 @@ const SAME_WORDS = {
 }
 const explained = [
   ...rows,
-  ...Object.entries(SAME_WORDS).map(([trouble, other]): Row => {
+  ...Object.entries(SAME_MESSAGE_AS).map(([trouble, other]): Row => {
     return { trouble, quotations: rows.find((row) => row.trouble === other)?.quotations ?? [] }
   }),
 ]
 
-/** What the mirror logs in troubles that the page explains by their code. */
+/** The mirror's log lines for scenarios that the page explains by their error code. */
 const LOGGED: Readonly<Record<string, string>> = {
   'unknown-authority': "INFO a client aborted the TLS handshake: does it trust the mirror's CA?",
   'wrong-path':
@@ -83,7 +83,7 @@ const LOGGED: Readonly<Record<string, string>> = {
     'ERROR the tag of a module was moved at its origin; … module="registry.acme.example/acme/module-tag-moved/aws 1.0.0" … offered=…',
 }
 
-test('the page explains every trouble that is made, and no others', () => {
+test('docs/troubleshooting.md explains exactly the failures that these tests reproduce', () => {
   const names = [...explained.map(({ trouble }) => trouble), ...Object.keys(LOGGED)]
   expect(new Set(names)).toEqual(new Set(Object.keys(TROUBLES)))
   expect(rows.length).toBeGreaterThan(30)
@@ -91,72 +91,72 @@ test('the page explains every trouble that is made, and no others', () => {
 
 const ready = [terraformAvailable(), gitHttpBackend()].every((program) => program !== undefined)
 
-describe.skipIf(!ready)('the texts of docs/troubleshooting.md', () => {
-  let stage: Stage
+describe.skipIf(!ready)('the messages in docs/troubleshooting.md', () => {
+  let setup: Stage
   const output = new Map<string, string>()
 
   beforeAll(async () => {
-    stage = await openStage()
-    // Most of the time clients wait between two attempts; so four of them at a time.
+    setup = await openStage()
+    // Clients mostly wait between retries, so four run concurrently.
     const waiting = Object.keys(TROUBLES)
     const work = async () => {
       for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
-        output.set(name, await makeTrouble(stage, name))
+        output.set(name, await makeTrouble(setup, name))
       }
     }
     await Promise.all([work(), work(), work(), work()])
   }, 180_000)
-  afterAll(() => stage?.[Symbol.asyncDispose]())
+  afterAll(() => setup?.[Symbol.asyncDispose]())
 
-  test.each(explained)('the client prints what the page says of $trouble', ({ trouble, quotations }) => {
+  test.each(explained)('the client prints the documented error for the failure $trouble', ({ trouble, quotations }) => {
     expect(quotations).not.toEqual([])
     const printed = flatten(output.get(trouble) ?? '')
-    expect(printed).toMatch(new RegExp(quotations.map((text) => patternOf(text).source).join('|')))
+    expect(printed).toMatch(new RegExp(quotations.map((text) => toPattern(text).source).join('|')))
   })
 
-  test.each(Object.entries(LOGGED))('the mirror logs the reason of %s', async (_, text) => {
-    // A line is written after its answer.
-    const lines = () => stage.log().split('\n').map(flatten)
-    await expect.poll(lines).toContainEqual(expect.stringMatching(patternOf(text)))
+  test.each(Object.entries(LOGGED))('the mirror logs the cause of the failure %s', async (_, text) => {
+    // The log line is written after the response.
+    const lines = () => setup.log().split('\n').map(flatten)
+    await expect.poll(lines).toContainEqual(expect.stringMatching(toPattern(text)))
   })
 })
 
-describe('the lines of a mirror that does not start', () => {
+describe('the startup errors in docs/troubleshooting.md', () => {
   const [, table = ''] = /## The mirror does not start(.*?)^## /ms.exec(page) ?? []
   const quoted = [...table.matchAll(/^\| `(.+?)` \|/gm)].map(([, line = '']) => line)
   const lines: string[] = []
 
   beforeAll(async () => {
-    await using folder = await makeTempFolder()
+    await using directory = await makeTempFolder()
     const start = async (yaml: string): Promise<AsyncDisposable> => {
-      await writeFile(join(folder.path, 'config.yaml'), yaml)
-      const config = await loadConfig({ set: [], cwd: folder.path, env: {} })
+      await writeFile(join(directory.path, 'config.yaml'), yaml)
+      const config = await loadConfig({ set: [], cwd: directory.path, env: {} })
       const server = await startServer({ config, log: silentLog(), version: '0.0.0-test' })
       return { [Symbol.asyncDispose]: () => server.close(0) }
     }
-    const note = (error: unknown) => void lines.push(...String((error as Error).message).split('\n'))
+    const recordError = (error: unknown) => void lines.push(...String((error as Error).message).split('\n'))
     const origin = `origins:\n  registry.acme.example:\n    token: \${env:ACME_TOKEN}\n`
-    await start('listen:\n  prt: 1\n').catch(note)
-    await start(`mode: sealed\n\n\n\n${origin}`).catch(note)
+    await start('listen:\n  prt: 1\n').catch(recordError)
+    await start(`mode: sealed\n\n\n\n${origin}`).catch(recordError)
     await using busy = createServer().listen(0, '127.0.0.1')
     await once(busy, 'listening')
-    await start(`admin: off\nlisten:\n  tls: off\n  port: ${(busy.address() as AddressInfo).port}\n`).catch(note)
+    await start(`admin: off\nlisten:\n  tls: off\n  port: ${(busy.address() as AddressInfo).port}\n`).catch(recordError)
     await using _ = await start('listen:\n  tls: off\n  port: 0\n')
-    await start('listen:\n  tls: off\n  port: 0\n').catch(note)
+    await start('listen:\n  tls: off\n  port: 0\n').catch(recordError)
   })
 
-  test.each(quoted)('%s', (line) => {
-    expect(lines).toContainEqual(expect.stringMatching(patternOf(line)))
+  test.each(quoted)('a failed start prints the documented error: %s', (line) => {
+    expect(lines).toContainEqual(expect.stringMatching(toPattern(line)))
   })
 })
 
-/** The frame around diagnostics and all line breaks taken out. */
+/** Removes line breaks and the frame around diagnostics. */
 function flatten(text: string): string {
   return text.replaceAll(/[│╷╵]/g, ' ').replaceAll(/\s+/g, ' ')
 }
 
-/** `…` stands for anything on the way; the rest is meant word for word. */
-function patternOf(text: string): RegExp {
+/** `…` matches any text, and the rest is literal. */
+function toPattern(text: string): RegExp {
   const parts = flatten(text)
     .trim()
     .split('…')

@@ -15,27 +15,26 @@ import {
 } from './hcl1-values.ts'
 import { parseProviderSource } from './provider-source.ts'
 
-/** The configuration of a client (`.terraformrc`, `.tofurc`), as Terraform and OpenTofu understand it. */
+/** The CLI configuration (`.terraformrc`, `.tofurc`), as Terraform and OpenTofu understand it. */
 export interface ClientSettings {
   readonly pluginCache: PlacedText | undefined
-  /** Clients use the first one, and complain about more. */
+  /** Clients use the first block, and report any others as errors. */
   readonly installations: readonly Installation[]
   readonly hosts: readonly HostBlock[]
   readonly credentials: readonly Credentials[]
   readonly hasCredentialsHelper: boolean
-  /** What clients complain about and leave out, while they use the rest of the file. */
+  /** Errors that clients report and skip. They still use the rest of the file. */
   readonly faults: readonly FileFault[]
 }
 
-/** `provider_installation`. */
 export interface Installation {
   readonly line: number
   readonly methods: readonly InstallationMethod[]
-  /** Of `dev_overrides`: directories, by the provider that each stands for. */
+  /** The `dev_overrides`: a directory for each provider. */
   readonly overrides: ReadonlyMap<string, PlacedText>
 }
 
-/** One of the places that providers may come from. */
+/** A source of providers in a `provider_installation` block. */
 export interface InstallationMethod {
   readonly kind: 'direct' | 'filesystem_mirror' | 'network_mirror' | 'oci_mirror'
   readonly line: number
@@ -60,14 +59,19 @@ export interface Credentials {
   readonly token: string | undefined
 }
 
-/** OpenTofu passes over what only Terraform has. */
+/** Settings that only Terraform has. OpenTofu ignores them. */
 const TERRAFORM_FLAGS = ['disable_checkpoint', 'disable_checkpoint_signature']
 const TERRAFORM_MAPS = ['providers', 'provisioners']
-const PLACES = { direct: '', filesystem_mirror: 'path', network_mirror: 'url', oci_mirror: 'repository_template' }
+const LOCATION_ARGUMENTS = {
+  direct: '',
+  filesystem_mirror: 'path',
+  network_mirror: 'url',
+  oci_mirror: 'repository_template',
+}
 
 /**
- * Reads a client's configuration by its own rules: some things are known to Terraform only, some to OpenTofu.
- * @throws FileFault for what makes clients ignore the whole file, with the line at which they stop
+ * Parses a CLI configuration by the rules of `client`, because some settings exist in only one client.
+ * @throws FileFault if clients would ignore the whole file, with the line at which they stop
  */
 export function readClientSettings(text: string, client: Client): ClientSettings {
   const file = parseHcl1(text)
@@ -115,7 +119,7 @@ function readHelper(entry: MapEntry): MapEntry {
   return entry
 }
 
-/** Clients read this block by stricter rules, and leave out only what breaks them. */
+/** Clients read `provider_installation` by stricter rules, but skip only its invalid parts. */
 class InstallationReader {
   readonly #file: Hcl1File
   readonly #client: Client
@@ -131,12 +135,12 @@ class InstallationReader {
     const installations: Installation[] = []
     for (const item of this.#file.root.items) {
       if (item.keys[0] !== 'provider_installation') continue
-      this.#attempt(() => installations.push(this.#readInstallation(item, this.#readBlock(item))))
+      this.#collectFaults(() => installations.push(this.#readInstallation(item, this.#readBlock(item))))
     }
     return installations
   }
 
-  #attempt(read: () => unknown): void {
+  #collectFaults(read: () => unknown): void {
     try {
       read()
     } catch (error) {
@@ -153,7 +157,7 @@ class InstallationReader {
     const methods: InstallationMethod[] = []
     const overrides = new Map<string, PlacedText>()
     for (const item of body.items) {
-      this.#attempt(() => {
+      this.#collectFaults(() => {
         const inner = this.#readBlock(item)
         const [kind = ''] = item.keys
         if (kind !== 'dev_overrides') methods.push(this.#readMethod(kind, inner, item.line))
@@ -169,22 +173,22 @@ class InstallationReader {
       const known = 'direct, filesystem_mirror, network_mirror and dev_overrides'
       throw new FileFault(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
     }
-    const place = readText(body, PLACES[kind]) ?? { text: '', line }
-    if (kind !== 'direct' && place.text === '') throw new FileFault(`${kind} has no ${PLACES[kind]}`, line)
+    const place = readText(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
+    if (kind !== 'direct' && place.text === '') throw new FileFault(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
     return { kind, line, place, include: readTexts(body, 'include'), exclude: readTexts(body, 'exclude') }
   }
 
   #readOverrides({ items }: Hcl1Object, overrides: Map<string, PlacedText>): void {
     const entries = items.map((item) => [item.keys[0] ?? '', toText(item, item.keys[0] ?? '')] as const)
     for (const [name, directory] of entries) {
-      this.#attempt(() => {
+      this.#collectFaults(() => {
         checkProvider(name, directory.line)
         overrides.set(name, directory)
       })
     }
   }
 
-  /** JSON has no blocks: there an object is enough, but a method is in a list, or clients take it for something else. */
+  /** JSON has no blocks, so an object is enough there. A method must be in a list, or clients misread it. */
   #readBlock({ isAssigned, keys, value, line }: Hcl1Item): Hcl1Object {
     const { isJson } = this.#file
     const [name = ''] = keys
@@ -200,7 +204,7 @@ class InstallationReader {
 }
 
 function checkProvider(name: string, line: number): void {
-  // Unlike registries, clients refuse underscores.
+  // Unlike registries, clients reject underscores.
   if (name.includes('_'))
     throw new FileFault(`${JSON.stringify(name)} is not a provider: names have no underscores`, line)
   try {
@@ -211,5 +215,5 @@ function checkProvider(name: string, line: number): void {
 }
 
 function isMethodKind(kind: string): kind is InstallationMethod['kind'] {
-  return Object.hasOwn(PLACES, kind)
+  return Object.hasOwn(LOCATION_ARGUMENTS, kind)
 }

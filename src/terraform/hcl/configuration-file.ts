@@ -10,19 +10,19 @@ export interface StaticText {
   readonly line: number
 }
 
-/** What one configuration file declares about providers and modules, unjudged. Lines count from 1. */
+/** The providers and modules that one configuration file declares, before validation. Lines count from 1. */
 export interface Declarations {
   readonly requirements: RequirementDeclaration[]
   readonly providerBlocks: ProviderDeclaration[]
-  /** Of resources, data sources and imports: what needs a provider without saying so elsewhere. */
+  /** Resources, data sources and imports, which require a provider implicitly. */
   readonly uses: ProviderUse[]
   readonly calls: CallDeclaration[]
   /** By name. */
   readonly locals: Map<string, HclItem>
   readonly variables: Map<string, VariableDeclaration>
-  /** It says where state is stored, which only root modules do. */
+  /** The file configures state storage, which only root modules do. */
   readonly hasBackend: boolean
-  /** What could not be understood; everything else is valid. */
+  /** The parts that could not be understood. Everything else is valid. */
   readonly faults: FileFault[]
 }
 
@@ -31,12 +31,12 @@ export type VariableDeclaration = { readonly [Name in (typeof VARIABLE_ARGUMENTS
 
 /** An entry of `required_providers`. */
 export interface RequirementDeclaration {
-  /** The name by which this module calls the provider. */
+  /** The local name of the provider in this module. */
   readonly name: string
   readonly source: StaticText | undefined
   readonly version: StaticText | undefined
   readonly line: number
-  /** Something of it needs evaluation, or is not what it should be: it cannot be relied on. */
+  /** The entry is unusable, because part of it is invalid or not a constant. */
   readonly faulty: boolean
 }
 
@@ -50,12 +50,15 @@ export interface ProviderDeclaration {
 
 /** A block whose type or `provider` argument names a provider. */
 export interface ProviderUse {
-  /** Of the block in its module, e.g. `resource aws_instance web`: override files name it again. */
+  /** Identifies the block in its module and in override files, e.g. `resource aws_instance web`. */
   readonly key: string
   readonly provider: string
-  /** By the `provider` argument, not by the type alone. */
+  /** True if the `provider` argument names the provider, rather than the resource type. */
   readonly explicit: boolean
-  /** An `import` block. In Terraform, it needs its provider only if its resource is not declared here or `IN_MODULE`. */
+  /**
+   * True for an `import` block. Terraform needs its provider only if the target resource is neither declared in this
+   * module nor in a child module.
+   */
   readonly isImport: boolean
   readonly line: number
 }
@@ -67,13 +70,13 @@ export interface CallDeclaration {
   readonly line: number
 }
 
-/** The key of an import into a called module. */
+/** The `ProviderUse.key` of an import into a child module. */
 export const IN_MODULE = 'module'
 
 const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
 const TYPED = { labels: 2 }
 
-/** The blocks that `readDeclarations` reads. */
+/** The blocks that `readFileDeclarations` reads. */
 export const MODULE_SCHEMA: JsonSchema = {
   terraform: { labels: 0, blocks: { required_providers: { labels: 0 }, backend: { labels: 1 }, cloud: { labels: 0 } } },
   required_providers: { labels: 0 },
@@ -93,7 +96,7 @@ const REQUIREMENT_KEYS: ReadonlySet<string> = new Set(['source', 'version', 'con
 const BACKEND_BLOCKS: ReadonlySet<string> = new Set(['backend', 'cloud', 'state_store'])
 const TYPED_BLOCKS: ReadonlySet<string> = new Set(['resource', 'data', 'ephemeral', 'action'])
 
-/** Collects the declarations of a file. Blocks that have to do with neither providers nor modules are passed over. */
+/** Ignores blocks that concern neither providers nor modules. */
 export function readDeclarations(body: HclBody): Declarations {
   const file = new DeclarationReader()
   for (const block of body.blocks) file.read(block)
@@ -145,22 +148,26 @@ class DeclarationReader implements Declarations {
       this.requirements.push({ name, source, version, line, faulty: this.faults.length > faults })
     const version = `the version of the provider ${name}`
     // The form of Terraform 0.12: the version alone.
-    if (!isKind(value, 'object')) return void add(undefined, this.#staticText({ value, line }, version))
+    if (!isKind(value, 'object')) return void add(undefined, this.#readConstantString({ value, line }, version))
     const entries = new Map(value.entries.map((entry) => [String(entry.key), entry]))
-    const source = this.#staticText(entries.get('source'), `the source of the provider ${name}`)
-    add(source, this.#staticText(entries.get('version'), version))
-    // After `add`: a key that a later client may know does not cost the provider.
+    const source = this.#readConstantString(entries.get('source'), `the source of the provider ${name}`)
+    add(source, this.#readConstantString(entries.get('version'), version))
+    // Checked after `add`, so that a key from a newer client does not invalidate the provider.
     for (const [key, item] of entries) {
       if (REQUIREMENT_KEYS.has(key)) continue
-      this.#fault(`Invalid required_providers object: ${name} has a source and a version, not ${key}`, item.line)
+      this.#addFault(`Invalid required_providers object: ${name} has a source and a version, not ${key}`, item.line)
     }
   }
 
   #readProvider(block: HclBlock): void {
     const [name] = this.#labels(block, 1)
     if (name === undefined) return
-    const alias = this.#staticText(block.body.attributes.get('alias'), `the alias of the provider ${name}`)?.text ?? ''
-    const version = this.#staticText(block.body.attributes.get('version'), `the version of the provider ${name}`)
+    const alias =
+      this.#readConstantString(block.body.attributes.get('alias'), `the alias of the provider ${name}`)?.text ?? ''
+    const version = this.#readConstantString(
+      block.body.attributes.get('version'),
+      `the version of the provider ${name}`,
+    )
     this.providerBlocks.push({ name, alias, version, line: block.line })
   }
 
@@ -172,16 +179,16 @@ class DeclarationReader implements Declarations {
 
   #readImport(block: HclBlock): void {
     const to = block.body.attributes.get('to')
-    const names = to === undefined ? [] : namesOf(to.value)
+    const names = to === undefined ? [] : splitReference(to.value)
     const [type, name] = names.slice(-2)
     if (type !== undefined) this.#addUse(names[0] === 'module' ? IN_MODULE : `resource ${type} ${name}`, type, block)
   }
 
   #addUse(key: string, type: string, { type: blockType, body, line }: HclBlock): void {
     const argument = body.attributes.get('provider')
-    const named = argument && namesOf(argument.value)[0]
+    const named = argument && splitReference(argument.value)[0]
     if (argument !== undefined && named === undefined) {
-      this.#fault('Invalid provider reference: expected a name such as aws or aws.west', argument.line)
+      this.#addFault('Invalid provider reference: expected a name such as aws or aws.west', argument.line)
     } else {
       const provider = named ?? impliedProvider(type)
       this.uses.push({ key, provider, explicit: named !== undefined, isImport: blockType === 'import', line })
@@ -196,30 +203,30 @@ class DeclarationReader implements Declarations {
   #labels({ type, labels, line }: HclBlock, count: number): readonly string[] {
     if (labels.length === count) return labels
     const problem = labels.length < count ? 'Missing name' : 'Extraneous label'
-    this.#fault(`${problem} for ${type}: it has ${count === 1 ? 'one label' : `${count} labels`}`, line)
+    this.#addFault(`${problem} for ${type}: it has ${count === 1 ? 'one label' : `${count} labels`}`, line)
     return []
   }
 
-  /** `null` is as if it were not there. */
-  #staticText(item: HclItem | undefined, what: string): StaticText | undefined {
+  /** Treats `null` as unset. */
+  #readConstantString(item: HclItem | undefined, what: string): StaticText | undefined {
     if (item === undefined) return undefined
     try {
       const text = evaluateString(item, EMPTY_SCOPE)
       return text === undefined ? undefined : { text, line: item.line }
     } catch (error) {
       if (!(error instanceof NotConstant)) throw error
-      this.#fault(`Unsuitable value: ${what} must be a constant string`, item.line)
+      this.#addFault(`Unsuitable value: ${what} must be a constant string`, item.line)
       return undefined
     }
   }
 
-  #fault(reason: string, line: number): void {
+  #addFault(reason: string, line: number): void {
     this.faults.push(new FileFault(reason, line))
   }
 }
 
-/** `aws` and `west` of `aws.west[each.key]`, also where it is written as a string, as JSON and old configurations do. */
-function namesOf(reference: Expression): string[] {
+/** Returns `aws` and `west` for `aws.west[each.key]`, which JSON and old configurations write as a string. */
+function splitReference(reference: Expression): string[] {
   if (typeof reference === 'string') {
     const names = reference.replace(/\[[^[\]]*\]/g, '')
     return /^[\p{ID_Start}_][\p{ID_Continue}.-]*/u.exec(names)?.[0].split('.') ?? []
@@ -232,7 +239,7 @@ function namesOf(reference: Expression): string[] {
   return isKind(first, 'name') ? [first.name, ...attributes.reverse()] : []
 }
 
-/** `aws` of `aws_instance`: all before the first underscore. */
+/** Returns `aws` for `aws_instance`. */
 function impliedProvider(type: string): string {
   return type.split('_', 1)[0] ?? type
 }

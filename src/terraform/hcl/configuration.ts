@@ -18,10 +18,10 @@ import { type Place, type Problem, problemOf } from './needs.ts'
 import { type ProviderRequirement, ProviderRequirements } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
 
-/** What the files of one module declare together. Nothing is followed. */
+/** The merged declarations of all files of one module. Module calls are not followed. */
 export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
-  readonly calls: readonly Placed<CallDeclaration>[]
+  readonly calls: readonly WithFile<CallDeclaration>[]
   readonly problems: readonly Problem[]
 }
 
@@ -29,17 +29,17 @@ export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'vari
 const MAX_ITEMS = 2_000
 const MAX_PROBLEMS = 200
 
-type Placed<T> = T & { readonly file: string }
+type WithFile<T> = T & { readonly file: string }
 
-/** Merges the files of one module as clients do. A fault in one file hides nothing of the others. */
+/** Merges the files of one module as clients do. An error in one file does not affect the others. */
 export class ModuleMerge {
   readonly #registry: Hostname
-  readonly #requirements = new Map<string, Placed<RequirementDeclaration>[]>()
-  readonly #providerBlocks = new Map<string, Placed<ProviderDeclaration>>()
-  readonly #uses = new Map<string, Placed<ProviderUse>>()
+  readonly #requirements = new Map<string, WithFile<RequirementDeclaration>[]>()
+  readonly #providerBlocks = new Map<string, WithFile<ProviderDeclaration>>()
+  readonly #uses = new Map<string, WithFile<ProviderUse>>()
   /** Imports, and the providers of test files. */
-  readonly #otherUses: Placed<ProviderUse>[] = []
-  readonly #calls = new Map<string, Placed<CallDeclaration>>()
+  readonly #otherUses: WithFile<ProviderUse>[] = []
+  readonly #calls = new Map<string, WithFile<CallDeclaration>>()
   readonly #values = {
     locals: new Map<string, HclItem>(),
     variables: new Map<string, VariableDeclaration>(),
@@ -47,7 +47,7 @@ export class ModuleMerge {
   }
   readonly #problems: Problem[] = []
 
-  /** `registry` is the host of providers without one. */
+  /** `registry` is the default host of provider sources. */
   constructor(registry: Hostname) {
     this.#registry = registry
   }
@@ -56,9 +56,9 @@ export class ModuleMerge {
     const found = this.#read(file, parse)
     if (found === undefined) return
     for (const each of found.requirements) {
-      const alike = this.#requirements.get(each.name) ?? []
-      alike.push({ ...each, file })
-      this.#requirements.set(each.name, alike)
+      const sameName = this.#requirements.get(each.name) ?? []
+      sameName.push({ ...each, file })
+      this.#requirements.set(each.name, sameName)
     }
     for (const each of found.providerBlocks) {
       this.#addOnce(this.#providerBlocks, `${each.name}.${each.alias}`, { ...each, file }, 'provider configuration')
@@ -70,7 +70,7 @@ export class ModuleMerge {
     for (const each of found.calls) this.#addOnce(this.#calls, each.name, { ...each, file }, `module ${each.name}`)
   }
 
-  /** What is set in an override file replaces what was set before, and what it does not set stays. */
+  /** Applies an override file, which replaces only the arguments that it sets. */
   override(file: string, parse: () => Declarations): void {
     const found = this.#read(file, parse)
     if (found === undefined) return
@@ -93,23 +93,23 @@ export class ModuleMerge {
   }
 
   /** Adds a `provider` block of a test file, which may repeat one of the module. */
-  addTestProvider(use: Placed<Pick<ProviderUse, 'provider' | 'line'>>): void {
+  addTestProvider(use: WithFile<Pick<ProviderUse, 'provider' | 'line'>>): void {
     this.#otherUses.push({ ...use, key: '', explicit: true, isImport: false })
   }
 
   merged(): ModuleConfiguration {
     const providers = new ProviderRequirements()
     const sources = this.#addRequirements(providers)
-    const sourceOf = (name: string) => (sources.has(name) ? sources.get(name) : this.#implied(name))
+    const sourceOf = (name: string) => (sources.has(name) ? sources.get(name) : this.#impliedSource(name))
     for (const block of this.#providerBlocks.values()) {
-      const source = this.#attempt(block, () => sourceOf(block.name))
+      const source = this.#orReport(block, () => sourceOf(block.name))
       const constraint = source && this.#constraint(block.file, block.version)
       if (source !== undefined) providers.add(source, constraint, block)
     }
     const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
     const others = this.#otherUses.filter(({ key }) => isTofu || (key !== IN_MODULE && !this.#uses.has(key)))
     for (const use of [...this.#uses.values(), ...others]) {
-      const source = this.#attempt(use, () => sourceOf(use.provider))
+      const source = this.#orReport(use, () => sourceOf(use.provider))
       if (source !== undefined) providers.add(source, undefined, use)
     }
     return {
@@ -120,7 +120,7 @@ export class ModuleMerge {
     }
   }
 
-  /** The source that each local name stands for; undefined for one that cannot be known. */
+  /** Returns the source for each local name, or undefined if the source is unknown. */
   #addRequirements(providers: ProviderRequirements): ReadonlyMap<string, ProviderAddress | undefined> {
     const sources = new Map<string, ProviderAddress | undefined>()
     for (const [name, declarations] of this.#requirements) {
@@ -131,9 +131,9 @@ export class ModuleMerge {
       const place = { file: (explicit ?? first).file, line: explicit?.source?.line ?? first.line }
       const source = faulty
         ? undefined
-        : this.#attempt(place, () =>
+        : this.#orReport(place, () =>
             explicit?.source === undefined
-              ? this.#implied(name)
+              ? this.#impliedSource(name)
               : parseProviderSource(explicit.source.text, this.#registry),
           )
       sources.set(name, undefined)
@@ -150,28 +150,28 @@ export class ModuleMerge {
 
   #constraint(file: string, version: StaticText | undefined): string | undefined {
     if (version === undefined) return undefined
-    const known = this.#attempt({ file, line: version.line }, () => parseVersionConstraint(version.text))
+    const known = this.#orReport({ file, line: version.line }, () => parseVersionConstraint(version.text))
     return known && version.text.trim()
   }
 
   #limit<T extends { readonly file: string; readonly line: number }>(items: T[], what: string): T[] {
     const beyond = items[MAX_ITEMS]
     if (beyond === undefined) return items
-    // First, so that it is not cut off itself.
+    // Added first, so that the limit on problems does not drop it.
     const reason = `Too large: of ${items.length} ${what}, those after the first ${MAX_ITEMS} are left out`
     this.#problems.unshift({ file: beyond.file, line: beyond.line, kind: 'unknown', reason })
     return items.slice(0, MAX_ITEMS)
   }
 
   /** `terraform_data` and `terraform_remote_state` are a part of the client. */
-  #implied(name: string): ProviderAddress {
+  #impliedSource(name: string): ProviderAddress {
     return parseProviderSource(name === 'terraform' ? 'terraform.io/builtin/terraform' : name, this.#registry)
   }
 
   #read(file: string, parse: () => Declarations): Declarations | undefined {
     try {
       const found = parse()
-      for (const { line, message } of found.faults) this.#problem(file, line, message)
+      for (const { line, message } of found.faults) this.#addProblem(file, line, message)
       for (const [name, item] of found.locals) this.#values.locals.set(name, item)
       const { variables } = this.#values
       for (const [name, each] of found.variables) variables.set(name, { ...variables.get(name), ...each })
@@ -183,33 +183,37 @@ export class ModuleMerge {
     }
   }
 
-  #attempt<T>({ file, line }: Place, work: () => T): T | undefined {
+  #orReport<T>({ file, line }: Place, work: () => T): T | undefined {
     try {
       return work()
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      this.#problem(file, line, error.message)
+      this.#addProblem(file, line, error.message)
       return undefined
     }
   }
 
   #addOnce<T extends { readonly line: number }>(
-    map: Map<string, Placed<T>>,
+    map: Map<string, WithFile<T>>,
     key: string,
-    each: Placed<T>,
+    each: WithFile<T>,
     what: string,
   ) {
     const earlier = map.get(key)
     if (earlier === undefined) map.set(key, each)
     else
-      this.#problem(each.file, each.line, `Duplicate ${what}: it is already defined at ${earlier.file}:${earlier.line}`)
+      this.#addProblem(
+        each.file,
+        each.line,
+        `Duplicate ${what}: it is already defined at ${earlier.file}:${earlier.line}`,
+      )
   }
 
   #missingBase(file: string, what: string, line: number): void {
-    this.#problem(file, line, `Missing base to override: there is no ${what} in a file that is not an override`)
+    this.#addProblem(file, line, `Missing base to override: there is no ${what} in a file that is not an override`)
   }
 
-  #problem(file: string, line: number | undefined, reason: string): void {
+  #addProblem(file: string, line: number | undefined, reason: string): void {
     this.#problems.push({ file, line: line ?? 1, kind: 'invalid', reason })
   }
 }

@@ -24,7 +24,10 @@ export function metered<T>(work: () => T): T {
   }
 }
 
-/** Counts work before it is done. Call it only inside `metered`. @throws NotConstant */
+/**
+ * Counts work before it is done. Call it only inside `withEvaluationBudget`.
+ * @throws NotConstant
+ */
 export function spend(steps: number): void {
   stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
   if (stepsLeft < 0) throw new NotConstant('it takes too long to evaluate')

@@ -21,7 +21,7 @@ import {
 export interface Scope {
   /** `local`, `var` and the like. */
   readonly names: ObjectValue
-  /** In addition to the pure ones. */
+  /** Functions in addition to the built-in pure ones. */
   readonly functions?: Functions
 }
 
@@ -46,10 +46,13 @@ const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => Value
   '>=': (a, b) => a >= b,
 }
 
-/** How members of objects are defined. */
+/** The expression behind each lazy member of an object. */
 const definitions = new WeakMap<() => Value, () => Definition>()
 
-/** The value of a constant expression. Only what it needs is evaluated. @throws NotConstant */
+/**
+ * Evaluates a constant expression lazily: unused parts are skipped.
+ * @throws NotConstant
+ */
 export function evaluate(expression: Expression, scope: Scope): Value {
   if (typeof expression !== 'object' || expression === null) return expression
   return metered(() => compute(expression, scope))
@@ -103,7 +106,7 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
       return named()
     }
     case 'index':
-      return memberOf(of(expression.of), of(expression.key), expression.key)
+      return getMember(of(expression.of), of(expression.key), expression.key)
     case 'splat':
       throw new NotConstant('splat expressions are not evaluated')
     case 'list':
@@ -115,23 +118,23 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
     case 'condition':
       return of(asBoolean(of(expression.test)) ? expression.yes : expression.no)
     case 'operation':
-      return operate(expression.operator, of(expression.left), () => of(expression.right))
+      return applyOperator(expression.operator, of(expression.left), () => of(expression.right))
     case 'call':
-      return call(expression, scope)
+      return evaluateCall(expression, scope)
     case 'for':
-      return loop(expression, scope)
+      return evaluateFor(expression, scope)
     case 'deferred':
       return of(expression.generate())
   }
 }
 
-function memberOf(collection: Value, key: Value, written: Expression): Value {
+function getMember(collection: Value, key: Value, written: Expression): Value {
   const member = isObject(collection) ? collection.get(asString(key))?.() : asList(collection)[asNumber(key)]
   if (member !== undefined) return member
   throw new EvaluationError(`${typeof written === 'object' ? 'a computed key' : written} is not defined`)
 }
 
-function operate(operator: string, left: Value, right: () => Value): Value {
+function applyOperator(operator: string, left: Value, right: () => Value): Value {
   if (operator === '&&') return asBoolean(left) && asBoolean(right())
   if (operator === '||') return asBoolean(left) || asBoolean(right())
   const arithmetic = ARITHMETIC[operator]
@@ -141,7 +144,7 @@ function operate(operator: string, left: Value, right: () => Value): Value {
   return isEqual === (operator === '==')
 }
 
-function call({ name, args, spreads }: Extract<CompoundExpression, { kind: 'call' }>, scope: Scope): Value {
+function evaluateCall({ name, args, spreads }: Extract<CompoundExpression, { kind: 'call' }>, scope: Scope): Value {
   if (name === 'try' || name === 'can') {
     for (const argument of args) {
       try {
@@ -160,14 +163,14 @@ function call({ name, args, spreads }: Extract<CompoundExpression, { kind: 'call
   return apply(...(spreads ? [...values.slice(0, -1), ...asList(values.at(-1))] : values))
 }
 
-function loop(expression: ForExpression, scope: Scope): Value {
+function evaluateFor(expression: ForExpression, scope: Scope): Value {
   const { key, value, groups } = expression
   const scopes = loopScopes(expression, scope)
   if (key === undefined) return scopes.map((inner) => evaluate(value, inner))
   const byKey = Map.groupBy(scopes, (inner) => asString(evaluate(key, inner)))
   return new Map(
-    Array.from(byKey, ([name, alike]) => {
-      const values = lazy(() => alike.map((inner) => evaluate(value, inner)))
+    Array.from(byKey, ([name, group]) => {
+      const values = lazy(() => group.map((inner) => evaluate(value, inner)))
       return [name, () => (groups ? values() : (values()[0] ?? null))]
     }),
   )

@@ -1,11 +1,11 @@
 import { MirrorError } from '../../base/errors.ts'
 
-/** The most text of one file that is read: files of people have some hundred kilobytes at most. */
+/** In characters. Handwritten files have a few hundred kilobytes at most. */
 export const MAX_FILE_LENGTH = 1_048_576
 
 /**
- * What is wrong with a file, at which line (from 1), if one can be named. `reason` begins with the summary that
- * Terraform has for it.
+ * An error in a file, with its line (from 1) if that is known. `reason` begins with Terraform's summary of the same
+ * error.
  */
 export class FileFault extends Error {
   readonly line: number | undefined
@@ -26,7 +26,7 @@ export function withinLimits<T>(text: string, parse: () => T): T {
   }
 }
 
-/** The fault as an error of ours, with the name of the file. */
+/** Converts a fault to a `MirrorError` that names the file. */
 export function fileInvalid(file: string, fault: FileFault): MirrorError<'CONFIGURATION_FILE_INVALID'> {
   const { line, message: reason } = fault
   const place = line === undefined ? file : `${file}:${line}`

@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { blocksOf, type Expression, type HclBody, isKind } from './hcl-body.ts'
 import { joinPath, parentOf } from './source-tree.ts'
 
-/** A string in a Terraform file, with `MODULE` for `path.module` and `*` for other variable parts. */
+/** A string in a Terraform file, with `PATH_MODULE_MARKER` for `path.module` and `*` for other variable parts. */
 export interface ModuleText {
   readonly file: string
   readonly line: number
@@ -19,7 +19,7 @@ const PATH_IN_COMMAND = new RegExp(`${MODULE}(/[^\\s"';${MODULE}]*)`, 'g')
 /** Each use of a local repeats its text, so a long one would multiply the work. */
 const MAX_LOCAL_LENGTH = 100
 
-/** What `local.NAME` and `var.NAME` stand for in the files of one directory. */
+/** The path patterns that `local.NAME` and `var.NAME` stand for in the files of one directory. */
 export function valuesIn(body: HclBody): (readonly [string, string])[] {
   const locals = blocksOf(body, 'locals').flatMap((block) => [...block.body.attributes])
   return [
@@ -64,7 +64,7 @@ export function isOutside(path: string): boolean {
   return `${path}/`.startsWith('../')
 }
 
-/** The text of an expression, as in `ModuleText`. */
+/** The text of an expression, as in `ModuleString`. */
 export function toPattern(node: Expression, lookUp?: (name: string) => string | undefined): string {
   const inner = (part: Expression = null): string => toPattern(part, lookUp)
   if (typeof node === 'string') return node
@@ -85,7 +85,7 @@ export function toPattern(node: Expression, lookUp?: (name: string) => string | 
   return isPath ? list.items.map(({ value }) => inner(value)).join(first) : '*'
 }
 
-/** A variable part matches any name, and a directory all its files. */
+/** A variable part matches any name, and a directory matches all its files. */
 export function matcher(pattern: string): (path: string) => boolean {
   // Matching a glob is slow, and node_modules has many files.
   const literals = pattern.replace(/[[{\\].*/s, '').split(/[*?/]/)

@@ -30,7 +30,7 @@ const yamlParser = lazy((): typeof import('./yaml-parser.ts') =>
 /** The YAML parser blocks the process for about a second a megabyte. */
 const MAX_YAML_LENGTH = 131_072
 
-/** The limit of the clients. */
+/** Clients have the same limit. */
 const MAX_RANGE_LENGTH = 1_024
 
 /** Clients accept repeated keys, and the booleans of YAML 1.1. */
@@ -95,9 +95,9 @@ export const PURE_FUNCTIONS: Functions = {
   tomap: (value) => (value === null ? null : asObject(value)),
   tostring: (value) => (value === null ? null : asString(value)),
   chomp: (text) => asString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),
-  trimprefix: (text, prefix) => without(asString(text), asString(prefix), 'start'),
+  trimprefix: (text, prefix) => trimAffix(asString(text), asString(prefix), 'start'),
   trimspace: (text) => asString(text).trim(),
-  trimsuffix: (text, suffix) => without(asString(text), asString(suffix), 'end'),
+  trimsuffix: (text, suffix) => trimAffix(asString(text), asString(suffix), 'end'),
   upper: (text) => asString(text).toUpperCase(),
   values: (object) => sortedMembers(asObject(object)).map(([, member]) => member()),
   yamldecode(text) {
@@ -114,7 +114,10 @@ export function joinWithinLimit(texts: readonly string[], separator = ''): strin
   return texts.join(separator)
 }
 
-/** For comparisons, which are only supported for these. @throws NotConstant */
+/**
+ * Comparisons are supported only for primitive values.
+ * @throws NotConstant
+ */
 export function primitive(value: Value | undefined): Value {
   if (typeof value === 'object' && value !== null) throw new NotConstant('lists and objects are not compared')
   return value ?? null
@@ -144,15 +147,15 @@ function flatten(list: readonly Value[]): Value[] {
 }
 
 function format(pattern: Value | undefined, ...values: (Value | undefined)[]): string {
-  const pieces = asString(pattern)
+  const parts = asString(pattern)
     .split(/(%.?)/s)
-    .map((piece) => {
-      if (!piece.startsWith('%')) return piece
-      if (piece === '%%') return '%'
-      if (/^%[sdv]$/.test(piece)) return asString(primitive(values.shift()))
+    .map((part) => {
+      if (!part.startsWith('%')) return part
+      if (part === '%%') return '%'
+      if (/^%[sdv]$/.test(part)) return asString(primitive(values.shift()))
       throw new NotConstant('format() is only evaluated with %s, %d and %v')
     })
-  return joinWithinLimit(pieces)
+  return joinWithinLimit(parts)
 }
 
 function lookup(object: Value | undefined, key: Value | undefined, fallback: Value | undefined): Value {
@@ -176,7 +179,7 @@ function replace(text: string, search: string, replacement: string): string {
   return joinWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
 }
 
-function without(text: string, part: string, side: 'start' | 'end'): string {
+function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
   if (side === 'start') return text.startsWith(part) ? text.slice(part.length) : text
   return text.endsWith(part) ? text.slice(0, text.length - part.length) : text
 }

@@ -6,7 +6,7 @@ const NAME = /[\p{ID_Start}_][\p{ID_Continue}-]*/uy
 export class HclCursor {
   readonly text: string
   offset = 0
-  /** True inside parentheses and brackets, where a newline ends nothing. */
+  /** True inside parentheses and brackets, where newlines are ignored. */
   skipsNewlines = false
   #line = 1
   #nextNewline: number
@@ -55,7 +55,7 @@ export class HclCursor {
     if (!this.take(mark)) throw this.fault(`${summary}: expected ${mark}`)
   }
 
-  /** Consumes what a sticky pattern matches exactly here. */
+  /** Consumes the match of a sticky pattern at the current offset. */
   match(pattern: RegExp): string | undefined {
     const start = this.offset
     pattern.lastIndex = start
@@ -79,7 +79,7 @@ export class HclCursor {
     return false
   }
 
-  /** Calls `read` with another treatment of newlines. */
+  /** Calls `read` with `skipsNewlines` changed temporarily. */
   nested<T>(skipsNewlines: boolean, read: () => T): T {
     const outer = this.skipsNewlines
     this.skipsNewlines = skipsNewlines

@@ -25,7 +25,7 @@ function format(value: Hcl1Value): string {
   return value.kind === 'text' ? quote(value.text) : value.text
 }
 
-/** Inside `${`, HCL 1 knows no escapes and no end of the string. */
+/** Escapes `${`, because HCL 1 ignores escapes and closing quotes after it. */
 function quote(text: string): string {
   return JSON.stringify(text).replaceAll('${', '\\u0024{')
 }

@@ -1,12 +1,11 @@
 import { FileFault } from './file-fault.ts'
 import type { Hcl1Literal } from './hcl1-tree.ts'
 
-const MARKS = ['{', '}', '[', ']', ',', '=', ':'] as const
-type Mark = (typeof MARKS)[number]
+const PUNCTUATION = ['{', '}', '[', ']', ',', '=', ':'] as const
+type Punctuation = (typeof PUNCTUATION)[number]
 
-/** A mark, a name, a value, the end, or what is none of these. */
 export interface Hcl1Token {
-  readonly kind: Mark | 'name' | 'heredoc' | 'null' | 'end' | 'illegal' | Hcl1Literal['kind']
+  readonly kind: Punctuation | 'name' | 'heredoc' | 'null' | 'end' | 'illegal' | Hcl1Literal['kind']
   readonly text: string
   readonly line: number
 }
@@ -46,7 +45,7 @@ export class Hcl1Scanner {
     const character = this.#text[this.#offset]
     if (character === undefined) return token('end', '')
     if (character === '"') return token('text', this.#readText())
-    const mark = MARKS.find((each) => each === character)
+    const mark = PUNCTUATION.find((each) => each === character)
     if (mark !== undefined && mark !== (this.#isJson ? '=' : ':')) {
       this.#advance(1)
       return token(mark, mark)
@@ -59,7 +58,7 @@ export class Hcl1Scanner {
     if (number !== undefined) return token(number.groups?.float === undefined ? 'integer' : 'float', number[0])
     if (character === '<' && !this.#isJson) return token('heredoc', this.#readHeredoc())
     if (name === undefined) this.#advance(String.fromCodePoint(this.#text.codePointAt(this.#offset) ?? 0).length)
-    // Operators are tokens that the parser refuses.
+    // Operators are tokens that the parser rejects.
     if (character !== '-' && character !== '.')
       this.#report(`illegal character ${JSON.stringify(name ?? character)}`, line)
     return token('illegal', name ?? character)
@@ -139,7 +138,7 @@ export class Hcl1Scanner {
     for (; this.#offset < end; this.#offset++) {
       const character = this.#text[this.#offset]
       if (character === '\n') this.#line++
-      // The decoder's sign for bytes that are not UTF-8. Clients refuse them even in comments.
+      // The replacement character marks invalid UTF-8, which clients reject even in comments.
       else if (character === '\ufffd') this.#report('invalid character: save the file as UTF-8', this.#line)
     }
   }

@@ -29,29 +29,29 @@ export function parseHcl1(text: string): Hcl1File {
   }
 }
 
-/** The text ended where more was expected. Not a fault by itself: clients take what came before. */
+/** The text ended early. That alone is not an error: clients use what they have read. */
 class EndOfText extends Error {}
 
 abstract class TokenReader {
   end: FileFault | undefined
   readonly #scanner: Hcl1Scanner
-  /** The last token that was read, also if it was put back. */
+  /** The last token that was read or peeked. */
   protected token: Hcl1Token = { kind: 'illegal', text: '', line: 1 }
-  #isBack = false
+  #isPeeked = false
 
   constructor(scanner: Hcl1Scanner) {
     this.#scanner = scanner
   }
 
   protected next(): Hcl1Token {
-    if (!this.#isBack) this.token = this.#scanner.next()
-    this.#isBack = false
+    if (!this.#isPeeked) this.token = this.#scanner.next()
+    this.#isPeeked = false
     return this.token
   }
 
   protected peek(): Hcl1Token {
     this.next()
-    this.#isBack = true
+    this.#isPeeked = true
     return this.token
   }
 
@@ -61,13 +61,13 @@ abstract class TokenReader {
   /** The opening bracket has been read. */
   protected abstract readList(): Hcl1List
 
-  protected readValue(wanted: string): Hcl1Value {
+  protected readValue(expected: string): Hcl1Value {
     const { kind } = this.next()
     if (kind === 'end') throw new EndOfText()
     if (kind === '{') return this.readObject()
     if (kind === '[') return this.readList()
     const literal = this.literal()
-    if (literal === undefined) throw this.unexpected(wanted)
+    if (literal === undefined) throw this.unexpected(expected)
     return literal
   }
 
@@ -79,10 +79,10 @@ abstract class TokenReader {
       : undefined
   }
 
-  protected unexpected(wanted: string): FileFault {
+  protected unexpected(expected: string): FileFault {
     const { kind, text, line } = this.token
     const found = kind === 'end' ? 'the end of the file' : JSON.stringify(text.slice(0, 40))
-    return new FileFault(`expected ${wanted}, found ${found}`, line)
+    return new FileFault(`expected ${expected}, found ${found}`, line)
   }
 }
 
@@ -115,7 +115,7 @@ class NativeReader extends TokenReader {
     if (isAssigned) return { keys, line, isAssigned, value: this.readValue('a quoted string or another value') }
     if (this.token.kind === '{') return { keys, line, isAssigned, value: this.readObject() }
     const fault = this.unexpected('= or an opening brace')
-    // So that the surrounding object does not take this brace for its own, and ignore the fault.
+    // Otherwise, the enclosing object would treat this brace as its own and ignore the error.
     if (this.token.kind === '}') this.token = { ...this.token, kind: 'end' }
     throw fault
   }
@@ -166,7 +166,7 @@ class JsonReader extends TokenReader {
       while (this.next().kind === ',')
       if (this.token.kind !== '}') this.end ??= this.unexpected('a comma or a closing brace')
     } catch (error) {
-      // So a comma before the closing brace does no harm.
+      // This tolerates a trailing comma.
       if (!(error instanceof EndOfText) && this.token.kind !== '}') throw error
     }
     return { kind: 'object', items, line }
@@ -187,7 +187,7 @@ class JsonReader extends TokenReader {
     for (;;) {
       const { kind } = this.next()
       if (kind === ']') return { kind: 'list', values, line }
-      // Truth values and lists inside lists are passed over.
+      // Booleans and nested lists are skipped.
       if (kind === ',' || kind === 'boolean' || kind === '[') continue
       const value = kind === '{' ? this.readObject() : this.literal()
       if (value === undefined || kind === 'null') throw this.unexpected('a list item')
@@ -197,8 +197,8 @@ class JsonReader extends TokenReader {
 }
 
 /**
- * Turns members of JSON objects into what blocks would be, as clients do: a list of objects becomes an item for each of
- * them, and an object that contains only objects becomes an item for each, with both names as its keys.
+ * Converts members of JSON objects to blocks, as clients do. A list of objects becomes one item per object. An object
+ * that contains only objects becomes one item per inner object, with both names as its keys.
  */
 function flattenJson({ items, ...rest }: Hcl1Object): Hcl1Object {
   return { ...rest, items: items.flatMap(flattenItem).map(flattenInside) }

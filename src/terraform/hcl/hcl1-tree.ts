@@ -1,5 +1,5 @@
-/*
- * The content of a file in HCL 1. Terraform and OpenTofu use it for their own configuration (`.terraformrc`, `.tofurc`),
+/**
+ * The syntax tree of HCL 1. Terraform and OpenTofu use HCL 1 for their CLI configuration (`.terraformrc`, `.tofurc`),
  * and HCL 2 for everything else. Lines count from 1.
  */
 
@@ -8,12 +8,12 @@ export interface Hcl1Item {
   /** The name, then the labels. */
   readonly keys: readonly string[]
   readonly line: number
-  /** Written with `=`. Members of JSON objects always count as that. */
+  /** Written with `=`. Always true for members of JSON objects. */
   readonly isAssigned: boolean
   readonly value: Hcl1Value
 }
 
-/** A text, number or truth value; `text` is without quotes and escapes. */
+/** A string, number or boolean. `text` has no quotes or escapes. */
 export interface Hcl1Literal {
   readonly kind: 'text' | 'integer' | 'float' | 'boolean'
   readonly text: string

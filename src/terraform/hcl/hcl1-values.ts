@@ -1,25 +1,28 @@
 import { FileFault } from './file-fault.ts'
 import type { Hcl1Item, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
-/*
- * How clients take values out of HCL 1: names in any letter case, the last of several strings, the items of all lists,
- * numbers as strings. A value of another kind makes them ignore the whole object.
+/**
+ * Decodes HCL 1 as clients do: names ignore case, the last of several strings wins, lists are concatenated, and numbers
+ * count as strings. A value of the wrong type makes clients ignore the whole object.
  */
 
-/** A text and its line, from 1. */
+/** Lines count from 1. */
 export interface PlacedText {
   readonly text: string
   readonly line: number
 }
 
-/** The text of an argument; undefined if it is not there. @throws FileFault */
+/**
+ * Returns undefined if the argument is not set.
+ * @throws FileFault
+ */
 export function readText(object: Hcl1Object, name: string): PlacedText | undefined {
   return itemsNamed(object, name)
     .map((item) => toText(item, name))
     .at(-1)
 }
 
-/** The texts of a list. @throws FileFault */
+/** @throws FileFault */
 export function readTexts(object: Hcl1Object, name: string): PlacedText[] {
   return itemsNamed(object, name).flatMap(({ keys, value, line }) => {
     if (value.kind !== 'list' || keys.length > 1) throw new FileFault(`${name} must be a list of strings`, line)
@@ -27,7 +30,7 @@ export function readTexts(object: Hcl1Object, name: string): PlacedText[] {
   })
 }
 
-/** Checks an argument that is on or off. @throws FileFault */
+/** @throws FileFault */
 export function checkFlag(object: Hcl1Object, name: string): void {
   for (const { value, line } of itemsNamed(object, name)) {
     if ('text' in value && /^(?:true|false|0|1)$/i.test(value.text) && value.kind !== 'float') continue
@@ -49,7 +52,7 @@ export function readMap(object: Hcl1Object, name: string): MapEntry[] {
   })
 }
 
-/** The value as an object. @throws FileFault */
+/** @throws FileFault */
 export function toObject({ text, value, line }: MapEntry): Hcl1Object {
   if (value.kind === 'object') return value
   throw new FileFault(`${text} must be a block`, line)

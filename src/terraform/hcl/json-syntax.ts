@@ -3,7 +3,7 @@ import { FileFault, withinLimits } from './file-fault.ts'
 import { type Expression, type HclAttribute, type HclBlock, type HclBody, type HclItem, isKind } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 
-/** The names that are blocks. JSON itself does not tell them from arguments. */
+/** The names that are blocks. JSON itself does not distinguish blocks from arguments. */
 export type JsonSchema = Readonly<Record<string, { readonly labels: number; readonly blocks?: JsonSchema }>>
 
 const STRING = /"[^"\\]*(?:\\.[^"\\]*)*"/y
@@ -17,7 +17,7 @@ const SEPARATORS = /[\s,:]*/y
 export function parseHclJson(text: string, schema: JsonSchema): HclBody {
   return withinLimits(text, () => {
     validate(text)
-    return readBody(objectsOf(readItem(new HclCursor(text))), schema)
+    return readBody(toObjects(readItem(new HclCursor(text))), schema)
   })
 }
 
@@ -27,13 +27,13 @@ function validate(text: string): void {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
     const [, position] = /at position (\d+)/.exec(error.message) ?? []
-    // V8 names no place for a text that ends too early.
+    // V8 reports no position for truncated input.
     const line = text.slice(0, position === undefined ? undefined : Number(position)).split('\n').length
     throw new FileFault('Invalid JSON', line)
   }
 }
 
-/** Reads valid JSON. Unlike `JSON.parse`, it has lines, and keeps names that occur twice, as blocks of one type do. */
+/** Reads valid JSON. Unlike `JSON.parse`, it records lines and keeps duplicate names, which repeated blocks have. */
 function readItem(cursor: HclCursor): HclItem {
   const isAt = (mark: string) => cursor.match(SEPARATORS) !== undefined && cursor.take(mark)
   cursor.match(SEPARATORS)
@@ -64,11 +64,11 @@ function asTemplate(value: Expression): Expression {
 
 type JsonObject = Extract<Expression, { kind: 'object' }> & { readonly line: number }
 
-/** The bodies that a value stands for: itself, each of a list, none for null. */
-function objectsOf({ line, value }: HclItem): JsonObject[] {
+/** The block bodies in a value: one for an object, one per item for a list, and none for null. */
+function toObjects({ line, value }: HclItem): JsonObject[] {
   if (value === null) return []
   if (isKind(value, 'object')) return [{ ...value, line }]
-  if (isKind(value, 'list')) return value.items.flatMap(objectsOf)
+  if (isKind(value, 'list')) return value.items.flatMap(toObjects)
   throw new FileFault('Incorrect JSON value type: an object is expected', line)
 }
 
@@ -79,14 +79,14 @@ function readBody(objects: readonly JsonObject[], schema: JsonSchema = {}): HclB
     const name = String(key)
     const inner = Object.hasOwn(schema, name) ? schema[name] : undefined
     if (inner !== undefined) blocks.push(readBlocks(name, item, inner, []))
-    // `//` is how JSON has comments.
+    // The key `//` is a comment in the JSON syntax.
     else if (name !== '//') attributes.set(name, { ...item, nameLine: item.line })
   }
   return { attributes, blocks: blocks.flat() }
 }
 
 function readBlocks(type: string, item: HclItem, schema: JsonSchema[string], labels: readonly string[]): HclBlock[] {
-  return objectsOf(item).flatMap((object): HclBlock[] => {
+  return toObjects(item).flatMap((object): HclBlock[] => {
     const { line, entries } = object
     if (labels.length === schema.labels) return [{ type, labels, line, body: readBody([object], schema.blocks) }]
     return entries.flatMap((entry) => readBlocks(type, entry, schema, [...labels, String(entry.key)]))

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 
 /**
- * Told of the syntax nodes that stay in memory for the work that it runs, whichever tree keeps them: that of a request, of a
- * fetched module, or of a Terragrunt unit. What it throws ends the reading.
+ * Receives the number of syntax nodes that the current work retains in memory, in the tree of a request, a fetched
+ * module or a Terragrunt unit. If the listener throws, the scan ends.
  */
 export const keptSyntax = new AsyncLocalStorage<(nodes: number) => void>()

@@ -12,7 +12,7 @@ import { isBuiltin, parseProviderSource } from './provider-source.ts'
 export interface LockedProvider {
   readonly address: ProviderAddress
   readonly version: Version
-  /** As written: what the configuration wanted when the version was chosen. */
+  /** The configuration's constraints when the version was chosen, as written. */
   readonly constraints: string | undefined
   /** `zh:`, `h1:` and schemes not known yet, as written. */
   readonly hashes: readonly string[]
@@ -20,10 +20,9 @@ export interface LockedProvider {
   readonly line: number
 }
 
-/** As clients call it. */
 export const LOCK_FILE = '.terraform.lock.hcl'
 
-/** A directory of hundreds of modules has some dozens. */
+/** Even a configuration with hundreds of modules has only a few dozen. */
 const MAX_PROVIDERS = 2_000
 const ARGUMENTS: ReadonlySet<string> = new Set(['version', 'constraints', 'hashes'])
 
@@ -40,9 +39,9 @@ export async function readLockFile(text: string, file = LOCK_FILE): Promise<Lock
 }
 
 /**
- * The providers of a lock file, in its order. It must be as strict as Terraform loads it: what a client would refuse
- * must not be warmed as if all were well.
- * @throws FileFault for the first thing that Terraform refuses
+ * Returns the providers of a lock file in order. It is as strict as Terraform, so that `warm` does not succeed for a
+ * file that clients reject.
+ * @throws FileFault for the first error
  */
 export function readLockedProviders(body: HclBody): LockedProvider[] {
   for (const [name, { nameLine }] of body.attributes) {
@@ -54,7 +53,7 @@ export function readLockedProviders(body: HclBody): LockedProvider[] {
     const [label, ...extra] = block.labels
     if (label === undefined) throw new FileFault(`Missing name for ${block.type}`, block.line)
     if (extra.length > 0) throw new FileFault(`Extraneous label for ${block.type}`, block.line)
-    // Terraform keeps `module` for later, and ignores what is in it.
+    // Terraform reserves `module` blocks for future use, and ignores their contents.
     if (block.type === 'module') continue
     const address = parseAddress(label, block.line)
     const provider = readProvider(address, block)
@@ -142,7 +141,7 @@ function readHashes(attribute: HclAttribute | undefined): readonly string[] {
   const hashes = new Set<string>()
   for (const item of value.items) {
     const text = readText(item.value, item.line)
-    // `h1:invalid` loads: a hash that nothing has is no fault of the file.
+    // `h1:invalid` is accepted: a hash that matches nothing does not make the file invalid.
     if (text.indexOf(':') < 1) {
       throw new FileFault(`Invalid provider hash string: ${quote(text)} does not begin with its scheme`, item.line)
     }
@@ -151,7 +150,7 @@ function readHashes(attribute: HclAttribute | undefined): readonly string[] {
   return [...hashes]
 }
 
-/** Terraform turns numbers and truth values into text. */
+/** Terraform converts numbers and booleans to strings. */
 function readText(value: Expression, line: number): string {
   if (typeof value === 'string') return value
   if (typeof value === 'number' || typeof value === 'boolean') return String(value)

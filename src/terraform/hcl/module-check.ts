@@ -28,8 +28,11 @@ export interface CheckOptions {
 }
 
 export interface CheckedModule extends Findings {
-  /** True for a directory that callers may use as a module. With `isMeant`, it belongs in the package even if it is missing. */
-  isCallable(directory: string, isMeant: boolean): boolean
+  /**
+   * True for a directory that callers may use as a module. With `isIntended`, the directory counts as part of the
+   * package even if it is missing.
+   */
+  isCallable(directory: string, isIntended: boolean): boolean
   /** The strings in those directories. */
   listTexts(): Promise<ModuleText[]>
 }
@@ -49,24 +52,26 @@ export function isModuleFile(path: string): boolean {
 }
 
 /**
- * Finds what keeps a package from working once it is installed. Checks the modules that callers use, and all that those
- * call: the root and `modules/*`, or every module of a package without a root.
- * @throws what reading a file throws; the reason of the signal
+ * Finds problems that would break a package once it is installed. Checks the root and `modules/*`, or every module if
+ * there is no root, and all modules that those call.
+ * @throws any error from reading a file, or the signal's abort reason
  */
 export async function checkModule(files: PackageFiles, options: CheckOptions): Promise<CheckedModule> {
   const { signal } = options
   const texts = await readTexts(files)
   const directories = [...new Set([...texts.keys()].map(parentOf))]
   const hasRoot = directories.includes('')
-  const offered = directories.filter((path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)))
+  const entryModules = directories.filter(
+    (path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)),
+  )
   const tree = new SourceTree(filesInMemory(texts))
-  const used = new Set(offered)
+  const used = new Set(entryModules)
   const errors = new Set<string>()
   const warnings = new Set<string>()
   for (const client of ['terraform', 'tofu'] as const) {
-    const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
-    for (const path of offered) await readModule({ tree, path }, reading)
-    const { problems, calls, called } = reading.needs
+    const scan = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
+    for (const path of entryModules) await readModule({ tree, path }, scan)
+    const { problems, calls, called } = scan.needs
     for (const path of called) used.add(path)
     for (const problem of problems) (problem.kind === 'unknown' ? warnings : errors).add(describe(problem))
     for (const { file, line, source } of calls.filter((call) => ABSOLUTE_SOURCE.test(call.source))) {
@@ -75,24 +80,26 @@ export async function checkModule(files: PackageFiles, options: CheckOptions): P
   }
   const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
   const contents = await checkContents(tree, usedFiles, { ...options, files })
-  const isCallable = (path: string, isMeant: boolean): boolean =>
+  const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
-    (!SAMPLES.test(path) && (isMeant || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
+    (!SAMPLES.test(path) && (isIntended || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
   for (const error of contents.errors) errors.add(error)
   for (const warning of contents.warnings) warnings.add(warning)
-  const inner = offered.find((top) => /^[^/]+$/.test(top) && offered.every((path) => `${path}/`.startsWith(`${top}/`)))
+  const inner = entryModules.find(
+    (top) => /^[^/]+$/.test(top) && entryModules.every((path) => `${path}/`.startsWith(`${top}/`)),
+  )
   if (usedFiles.every((path) => texts.get(path)?.trim() === '')) {
     errors.add('The module is empty: it has no configuration outside of examples and tests. Check the directory.')
   } else if (inner !== undefined) {
     errors.add(`There is no .tf file at the top, because the module is in ${inner}/. Publish that directory instead.`)
   } else if (!hasRoot) {
-    warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${offered[0]}.`)
+    warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${entryModules[0]}.`)
   }
   const listTexts = async () => {
     const callable = [...texts.keys()].filter((path) => isCallable(parentOf(path), true))
-    return [...contents.texts, ...(await Array.fromAsync(textsIn(tree, callable, { isCertain: false, signal })))]
+    return [...contents.texts, ...(await Array.fromAsync(findStrings(tree, callable, { isCertain: false, signal })))]
   }
-  return { errors: limited([...errors]), warnings: limited([...warnings]), isCallable, listTexts }
+  return { errors: limitFindings([...errors]), warnings: limitFindings([...warnings]), isCallable, listTexts }
 }
 
 /** The text of a file that is too large is undefined. */
@@ -124,7 +131,7 @@ function describe({ file, line, kind, reason, directory = '' }: Problem): string
     : `${place} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
 }
 
-/** Checks what reading the calls passes over: the kinds of blocks, the encoding, and paths like `"${path.module}/…"`. */
+/** Checks what the requirement scan ignores: block types, the encoding, and paths like `"${path.module}/…"`. */
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
@@ -134,21 +141,24 @@ async function checkContents(
   for (const file of usedFiles) {
     await pause({ signal })
     const body = parseOrSkip(tree, file)
-    for (const line of file.endsWith('.json') ? [] : findForeignLines(body)) {
+    for (const line of file.endsWith('.json') ? [] : findUnsupportedBlockLines(body)) {
       errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)
     }
-    for (const { node, line } of nodesIn(body)) {
+    for (const { node, line } of walkExpressions(body)) {
       if (typeof node === 'string' && node.includes(NOT_UTF8))
         errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
     }
   }
-  const texts = await Array.fromAsync(textsIn(tree, usedFiles, { isCertain: true, signal }))
+  const texts = await Array.fromAsync(findStrings(tree, usedFiles, { isCertain: true, signal }))
   const found = checkReferences(texts, [...files.keys(), ...leftOut])
   return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
 }
 
-/** With `isCertain`, only the strings that have `path.module`. Otherwise all, with the defaults of variables filled in. */
-async function* textsIn(
+/**
+ * With `isCertain`, yields only strings that use `path.module`. Otherwise yields all strings, with the defaults of
+ * variables filled in.
+ */
+async function* findStrings(
   tree: SourceTree,
   files: readonly string[],
   { isCertain, signal }: CheckOptions & { readonly isCertain: boolean },
@@ -162,7 +172,7 @@ async function* textsIn(
   }
   for (const file of files) {
     await pause({ signal })
-    for (const { node, line, isOutput, isText } of nodesIn(parseOrSkip(tree, file))) {
+    for (const { node, line, isOutput, isText } of walkExpressions(parseOrSkip(tree, file))) {
       const text = isText ? toPattern(node, (name) => values.get(`${parentOf(file)}/${name}`)) : '*'
       if (isCertain ? text.includes(MODULE) : text !== '*') yield { file, line, text, isOutput, isCertain }
     }
@@ -179,34 +189,34 @@ function parseOrSkip(tree: SourceTree, file: string): HclBody {
   }
 }
 
-function findForeignLines({ attributes, blocks }: HclBody): number[] {
+function findUnsupportedBlockLines({ attributes, blocks }: HclBody): number[] {
   return [...attributes.values(), ...blocks.filter(({ type }) => !BLOCK_TYPE.test(type))].map(({ line }) => line)
 }
 
-/** Every part of every expression. `isText` is false in descriptions, and for what is only a piece of a longer text. */
-function* nodesIn(
+/** Yields every node of every expression. `isText` is false for descriptions and fragments of longer strings. */
+function* walkExpressions(
   { attributes, blocks }: HclBody,
   owner = '',
 ): Generator<{ node: Expression; line: number; isOutput: boolean; isText: boolean }> {
   for (const [name, { value, line }] of attributes) {
     const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
     const namesNoFile = name === 'description' || name === 'error_message' || (owner === 'module' && name === 'source')
-    const nodes = [{ node: value, isPiece: false }]
-    for (const { node, isPiece } of nodes) {
-      yield { node, line, isOutput, isText: !namesNoFile && !isPiece }
+    const nodes = [{ node: value, isFragment: false }]
+    for (const { node, isFragment } of nodes) {
+      yield { node, line, isOutput, isText: !namesNoFile && !isFragment }
       if (typeof node !== 'object' || node === null) continue
       const joins = isKind(node, 'template') || (isKind(node, 'call') && toPattern(node) !== '*')
-      const passesOn = isPiece && (!('kind' in node) || isKind(node, 'list'))
+      const passesOn = isFragment && (!('kind' in node) || isKind(node, 'list'))
       for (const [key, inner] of Object.entries(node)) {
         const isSyntax = typeof inner === 'string' && (/^(?:kind|name|\w+Name)$/.test(key) || isKind(node, 'index'))
-        nodes.push({ node: inner, isPiece: joins || passesOn || isSyntax })
+        nodes.push({ node: inner, isFragment: joins || passesOn || isSyntax })
       }
     }
   }
-  for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : type)
+  for (const { type, labels, body } of blocks) yield* walkExpressions(body, type === 'resource' ? labels[0] : type)
 }
 
-function limited(findings: readonly string[]): readonly string[] {
+function limitFindings(findings: readonly string[]): readonly string[] {
   const more = findings.length - MAX_FINDINGS
   return more > 0 ? [...findings.slice(0, MAX_FINDINGS), `There are ${more} more.`] : findings
 }

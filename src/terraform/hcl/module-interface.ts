@@ -4,9 +4,9 @@ import { isOverrideFile, selectFiles } from './file-names.ts'
 import { type Expression, type HclAttribute, isKind } from './hcl-body.ts'
 import { parseText } from './source-tree.ts'
 
-/** Parsing takes linear time, so this bounds the work for one module. Characters. */
+/** In characters. Parsing takes linear time, so this bounds the work for one module. */
 const MAX_TOTAL_LENGTH = 2_000_000
-/** Inputs, and outputs. The largest public modules have a few hundred. */
+/** Applies to inputs and outputs separately. The largest public modules have a few hundred. */
 const MAX_ENTRIES = 1_000
 /** A name, type, default or description is cut off here. */
 const MAX_TEXT_LENGTH = 2_000
@@ -38,7 +38,10 @@ export interface ModuleInterface {
   readonly problems: readonly string[]
 }
 
-/** Reads the files of one directory, by name. An undefined text stands for a file that is too large. Lets other work run between files. */
+/**
+ * Reads the files of one directory, by name. The text of a file that is too large is undefined. Yields to the event
+ * loop between files.
+ */
 export async function readModuleInterface(files: ReadonlyMap<string, string | undefined>): Promise<ModuleInterface> {
   const blocks = { variable: new Map<string, Partial<ModuleInput>>(), output: new Map<string, Partial<ModuleInput>>() }
   const problems = new Set<string>()
@@ -63,10 +66,12 @@ export async function readModuleInterface(files: ReadonlyMap<string, string | un
       }
     } catch (error) {
       if (!(error instanceof FileFault)) throw error
-      problems.add(`${name}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${cut(error.message)}.`)
+      problems.add(
+        `${name}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${truncate(error.message)}.`,
+      )
     }
   }
-  const [inputs, outputs] = [complete(blocks.variable), complete(blocks.output)]
+  const [inputs, outputs] = [withDefaults(blocks.variable), withDefaults(blocks.output)]
   return {
     inputs: inputs.sort((a, b) => Number(a.default !== undefined) - Number(b.default !== undefined)),
     outputs: outputs.map(({ name, description, isSensitive }) => ({ name, description, isSensitive })),
@@ -80,23 +85,30 @@ function readArguments(attributes: ReadonlyMap<string, HclAttribute>): Partial<M
     (name) => attributes.get(name)?.value,
   )
   return {
-    ...(description !== undefined && { description: cut(textOf(description ?? '').trim()) }),
+    ...(description !== undefined && { description: truncate(toText(description ?? '').trim()) }),
     ...(sensitive !== undefined && { isSensitive: sensitive === true || sensitive === 'true' }),
     // In JSON, a type is a string.
-    ...(type !== undefined && { type: cut(textOf(type)) }),
-    ...(fallback !== undefined && { default: cut(format(fallback)) }),
+    ...(type !== undefined && { type: truncate(toText(type)) }),
+    ...(fallback !== undefined && { default: truncate(format(fallback)) }),
   }
 }
 
-function complete(blocks: ReadonlyMap<string, Partial<ModuleInput>>): ModuleInput[] {
+function withDefaults(blocks: ReadonlyMap<string, Partial<ModuleInput>>): ModuleInput[] {
   return Array.from(blocks, ([name, block]) => {
-    const entry = { name: cut(name), description: '', isSensitive: false, type: 'any', default: undefined, ...block }
+    const entry = {
+      name: truncate(name),
+      description: '',
+      isSensitive: false,
+      type: 'any',
+      default: undefined,
+      ...block,
+    }
     const isSecret = entry.isSensitive && entry.default !== undefined && entry.default !== 'null'
     return isSecret ? { ...entry, default: '(sensitive)' } : entry
   }).sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-function textOf(expression: Expression): string {
+function toText(expression: Expression): string {
   return typeof expression === 'string' ? expression : format(expression)
 }
 
@@ -107,7 +119,7 @@ function format(expression: Expression, depth = 0): string {
   const inner = (each: Expression): string => format(each, depth + 1)
   const some = <T>(items: readonly T[]): T[] => items.slice(0, MAX_TEXT_LENGTH)
   if (isKind(expression, 'name')) return expression.name
-  if (isKind(expression, 'call')) return cut(`${expression.name}(${some(expression.args).map(inner).join(', ')})`)
+  if (isKind(expression, 'call')) return truncate(`${expression.name}(${some(expression.args).map(inner).join(', ')})`)
   if (isKind(expression, 'list')) {
     const items = some(expression.items).map(({ value }) => inner(value))
     return enclose(`[${items.join(', ')}]`, ['[', ...items.map((item) => `${item},`), ']'])
@@ -121,14 +133,14 @@ function format(expression: Expression, depth = 0): string {
   const { operator, left, right } = expression
   if (operator === '-' && left === 0) return `-${inner(right)}`
   const operand = (each: Expression): string => (isKind(each, 'operation') ? `(${inner(each)})` : inner(each))
-  return operator === '!' ? '…' : cut(`${operand(left)} ${operator} ${operand(right)}`)
+  return operator === '!' ? '…' : truncate(`${operand(left)} ${operator} ${operand(right)}`)
 }
 
 function enclose(line: string, lines: readonly string[]): string {
   if (line.length <= LINE_LENGTH) return line
-  return cut(`${lines.slice(0, -1).join('\n').replaceAll('\n', '\n  ')}\n${lines.at(-1)}`)
+  return truncate(`${lines.slice(0, -1).join('\n').replaceAll('\n', '\n  ')}\n${lines.at(-1)}`)
 }
 
-function cut(text: string): string {
+function truncate(text: string): string {
   return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}…` : text
 }

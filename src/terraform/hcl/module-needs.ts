@@ -35,7 +35,7 @@ export interface Caller {
 }
 
 /** Reads the directory that a call leads to. */
-export type Follow = (directory: Directory, reading: Reading, caller: Omit<Caller, 'inputs'>) => Promise<unknown>
+export type Follow = (directory: Directory, scan: Reading, caller: Omit<Caller, 'inputs'>) => Promise<unknown>
 
 /** A call with its evaluated source, and the directory that a local source is relative to. */
 export interface Call {
@@ -45,7 +45,7 @@ export interface Call {
   readonly origin: Origin
 }
 
-/** Clients fail on a circle too, unless the arguments of the calls end it. */
+/** Clients fail on a cycle too, unless the arguments of the calls end it. */
 export const CIRCULAR_CALL = {
   kind: 'unknown',
   reason: 'the call leads back to one of its callers, so it is not followed',
@@ -61,18 +61,18 @@ const TEST_SCHEMA: JsonSchema = {
 }
 
 /**
- * Reads a root module as `init` does: with its variable files, its lock file and its tests. `given` has values that reach the
- * client as `TF_VAR_…`, and `forced` overrides all others.
+ * Reads a root module as `init` does: with its variable files, lock file and tests. `given` has the values that reach
+ * the client as `TF_VAR_…`, and `forced` overrides all other values.
  */
 export async function readRootModule(
   directory: Directory,
-  reading: Reading,
+  scan: Reading,
   given?: Inputs,
   forced?: TypedInputs,
 ): Promise<void> {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
-  if (names.includes(LOCK_FILE)) readLock(directory, reading)
+  if (names.includes(LOCK_FILE)) readLock(directory, scan)
   const variables = VariableFiles.of(directory, names)
   const { environment } = tree.files
   const inputs: TypedInputs = (name, type) => {
@@ -84,69 +84,73 @@ export async function readRootModule(
     const value = argument ?? environment?.get(`TF_VAR_${name}`) ?? given?.(name)
     return value === undefined ? undefined : type.read(value)
   }
-  const tests = await readTests(directory, reading)
-  const merge = await mergeFiles(directory, names, reading)
+  const tests = await readTests(directory, scan)
+  const merge = await mergeFiles(directory, names, scan)
   // Only OpenTofu installs the providers that test files configure.
-  for (const { file, body } of reading.client === 'tofu' ? tests : []) {
+  for (const { file, body } of scan.client === 'tofu' ? tests : []) {
     for (const { labels, line } of blocksOf(body, 'provider'))
       merge.addTestProvider({ provider: labels[0] ?? '', file, line })
   }
   const configuration = merge.merged()
-  if (configuration.hasBackend || tests.length > 0) reading.needs.roots.add(path)
-  const scope = await readConfigured(configuration, directory, reading, { inputs })
+  if (configuration.hasBackend || tests.length > 0) scan.needs.roots.add(path)
+  const scope = await scanConfiguration(configuration, directory, scan, { inputs })
   // A directory that only tests call stays a root: it is often an example.
-  const testing = { ...reading, optional: true, needs: { ...reading.needs, called: new Set<string>() } }
+  const testing = { ...scan, optional: true, needs: { ...scan.needs, called: new Set<string>() } }
   for (const { file, body } of tests) {
-    const ofFile = below(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
+    const fileScan = childScan(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
     for (const run of blocksOf(body, 'run')) {
       const values = [...blocksOf(body, 'variables'), ...blocksOf(run.body, 'variables')]
       for (const { body: call, line } of blocksOf(run.body, 'module')) {
         const attributes = new Map([...values.flatMap((each) => [...each.body.attributes]), ...call.attributes])
-        await readCall({ name: run.labels[0] ?? '', attributes, file, line }, { directory, scope, root: path }, ofFile)
+        await readCall(
+          { name: run.labels[0] ?? '', attributes, file, line },
+          { directory, scope, root: path },
+          fileScan,
+        )
       }
     }
   }
 }
 
 /** Reads a module and the local modules that it calls. */
-export async function readModule(directory: Directory, reading: Reading, caller: Caller = NO_CALLER): Promise<void> {
+export async function readModule(directory: Directory, scan: Reading, caller: Caller = NO_CALLER): Promise<void> {
   const { tree, path } = directory
-  const configuration = await tree.once(`module ${reading.client} ${path}`, async () => {
-    // Other readings share the result, so it must not end with this one.
-    const shared = { ...reading, signal: undefined }
+  const configuration = await tree.once(`module ${scan.client} ${path}`, async () => {
+    // Other scans share the result, so canceling this scan must not abort it.
+    const shared = { ...scan, signal: undefined }
     return (await mergeFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
   })
-  await readConfigured(configuration, directory, reading, caller)
+  await scanConfiguration(configuration, directory, scan, caller)
 }
 
 /** Adds the providers of the lock file in a directory. */
-export function readLock({ tree, path: directory }: Directory, reading: Reading): void {
+export function readLock({ tree, path: directory }: Directory, scan: Reading): void {
   const file = { tree, path: joinPath(directory, LOCK_FILE) }
-  const providers = orReport(file, reading, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
+  const providers = orReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
   addLocked(
-    providers.map((locked) => ({ ...locked, ...originAt(file, locked.line, reading) })),
+    providers.map((locked) => ({ ...locked, ...originAt(file, locked.line, scan) })),
     tree,
-    reading,
+    scan,
   )
 }
 
 /** Adds the providers of a lock file. Their registry tells which client wrote it. */
-export function addLocked(providers: readonly (LockedProvider & Origin)[], tree: SourceTree, reading: Reading): void {
+export function addLocked(providers: readonly (LockedProvider & Origin)[], tree: SourceTree, scan: Reading): void {
   // With `-upgrade`, the locked versions are still fetched, but do not decide what the configuration gets.
-  const { needs } = listArguments(tree.files.environment).some(isUpgrade) ? readSeparately(reading) : reading
+  const { needs } = listArguments(tree.files.environment).some(isUpgrade) ? readSeparately(scan) : scan
   needs.locked.push(...providers)
   const [client] = providers.flatMap(({ address }) => clientOfRegistry(address.hostname) ?? [])
   if (client !== undefined) needs.clients.add(client)
 }
 
 /** Adds the providers and problems of a merged configuration. */
-export function addDeclared({ providers, problems }: ModuleConfiguration, tree: SourceTree, reading: Reading): void {
-  const placed = <T extends { file: string; line: number }>(each: T) => ({
+export function addDeclared({ providers, problems }: ModuleConfiguration, tree: SourceTree, scan: Reading): void {
+  const withLocation = <T extends { file: string; line: number }>(each: T) => ({
     ...each,
-    ...originAt({ tree, path: each.file }, each.line, reading),
+    ...originAt({ tree, path: each.file }, each.line, scan),
   })
-  reading.needs.providers.push(...providers.map(placed))
-  reading.needs.problems.push(...problems.map(placed))
+  scan.needs.providers.push(...providers.map(withLocation))
+  scan.needs.problems.push(...problems.map(withLocation))
 }
 
 /**
@@ -156,21 +160,20 @@ export function addDeclared({ providers, problems }: ModuleConfiguration, tree: 
 export async function readCall(
   { name, attributes, file, line }: CallDeclaration & { readonly file: string },
   { directory, scope, ...caller }: { directory: Directory; scope: Scope } & Omit<Caller, 'inputs'>,
-  reading: Reading,
+  scan: Reading,
   follow?: Follow,
 ): Promise<void> {
-  await pause(reading)
-  const at = (argument: string) =>
-    originAt({ ...directory, path: file }, attributes.get(argument)?.line ?? line, reading)
+  await pause(scan)
+  const at = (argument: string) => originAt({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
   const text = (argument: string) =>
     orUnknown(
       `the ${argument} of "${name}"`,
       at(argument),
-      reading,
+      scan,
       () => evaluateString(attributes.get(argument), scope) ?? '',
     )
   const invalid = (argument: string, reason: string) =>
-    void reading.needs.problems.push({ ...at(argument), kind: 'invalid', reason })
+    void scan.needs.problems.push({ ...at(argument), kind: 'invalid', reason })
   const [source, version] = [text('source'), text('version')]
   if (source === undefined || version === undefined) return
   if (source === '') return invalid('source', `Missing required argument: the module ${name} has no source`)
@@ -184,37 +187,37 @@ export async function readCall(
     const item = attributes.get(variable)
     return item && evaluate(item.value, scope)
   }
-  // Inside a package, what an expression leads to is best effort.
+  // Inside a package, a call with a computed source or version is best effort.
   const isComputed = ['source', 'version'].some((each) => typeof (attributes.get(each)?.value ?? '') !== 'string')
   const origin =
     isComputed && directory.tree.files.exists === undefined ? { ...at('source'), optional: true } : at('source')
   const asModule: Follow = (called, inner, how) => readModule(called, inner, { ...how, inputs })
   await followCall(
     { from: directory, source, version: version || undefined, origin },
-    below(reading, name),
+    childScan(scan, name),
     follow ?? asModule,
     caller,
   )
 }
 
-/** Follows a local source at once, and leaves any other to whoever can fetch it. */
+/** Follows a local source immediately, and records a remote source to be fetched later. */
 export async function followCall(
   { from, source, version, origin }: Call,
-  reading: Reading,
+  scan: Reading,
   follow: Follow,
   { root = from.path, chain = [] }: Omit<Caller, 'inputs'> = {},
 ): Promise<void> {
-  const { needs } = reading
+  const { needs } = scan
   const { tree } = from
   const addRemote = (remote: string) =>
     void needs.calls.push({
       ...origin,
-      ...(reading.key && { key: reading.key }),
+      ...(scan.key && { key: scan.key }),
       source: remote,
       version,
       follow: async (to, inner) => void (await follow(to, inner, {})),
     })
-  if (!mayVisit(reading, origin)) return
+  if (!mayVisit(scan, origin)) return
   if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
   const written = joinPath(from.path, source.replaceAll('\\', '/'))
   const path = tree.files.realPath?.(written) ?? written
@@ -227,29 +230,29 @@ export async function followCall(
   }
   needs.called.add(path)
   // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
-  const optional = kindOfFile(posix.basename(origin.file)) === 'module' ? origin.optional : reading.optional
-  await follow({ tree, path }, { ...reading, optional }, { root, chain: [...chain, path] })
+  const optional = kindOfFile(posix.basename(origin.file)) === 'module' ? origin.optional : scan.optional
+  await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
 }
 
-function below(reading: Reading, name: string): Reading {
-  return reading.key === undefined ? reading : { ...reading, key: reading.key ? `${reading.key}.${name}` : name }
+function childScan(scan: Reading, name: string): Reading {
+  return scan.key === undefined ? scan : { ...scan, key: scan.key ? `${scan.key}.${name}` : name }
 }
 
-async function readConfigured(
+async function scanConfiguration(
   configuration: ModuleConfiguration,
   directory: Directory,
-  reading: Reading,
+  scan: Reading,
   { inputs, root = directory.path, chain = [directory.path] }: Caller,
 ): Promise<Scope> {
-  await pause(reading)
-  await noteTofuFiles(directory, reading)
-  addDeclared(configuration, directory.tree, reading)
+  await pause(scan)
+  await detectClientsFromFiles(directory, scan)
+  addDeclared(configuration, directory.tree, scan)
   const scope = moduleScope(configuration, { directory, root, inputs })
-  for (const call of configuration.calls) await readCall(call, { directory, scope, root, chain }, reading)
+  for (const call of configuration.calls) await readCall(call, { directory, scope, root, chain }, scan)
   return scope
 }
 
-async function noteTofuFiles({ tree, path }: Directory, { needs }: Reading): Promise<void> {
+async function detectClientsFromFiles({ tree, path }: Directory, { needs }: Reading): Promise<void> {
   const names = (await tree.files.list(path)) ?? []
   for (const name of names.filter(isTofuFile)) {
     needs.clients.add('tofu')
@@ -257,28 +260,28 @@ async function noteTofuFiles({ tree, path }: Directory, { needs }: Reading): Pro
   }
 }
 
-async function mergeFiles({ tree, path }: Directory, names: readonly string[], reading: Reading): Promise<ModuleMerge> {
-  const merge = new ModuleMerge(DEFAULT_REGISTRIES[reading.client])
-  const files = selectFiles(names, 'module', reading.client)
+async function mergeFiles({ tree, path }: Directory, names: readonly string[], scan: Reading): Promise<ModuleMerge> {
+  const merge = new ModuleMerge(DEFAULT_REGISTRIES[scan.client])
+  const files = selectFiles(names, 'module', scan.client)
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
     const file = joinPath(path, name)
     const parse = () =>
       tree.once(`declarations ${file}`, () => tree.keep(readDeclarations(tree.parse(file, MODULE_SCHEMA))))
     if (isOverrideFile(name)) merge.override(file, parse)
     else merge.add(file, parse)
-    await pause(reading)
+    await pause(scan)
   }
   return merge
 }
 
-async function readTests({ tree, path }: Directory, reading: Reading): Promise<{ file: string; body: HclBody }[]> {
+async function readTests({ tree, path }: Directory, scan: Reading): Promise<{ file: string; body: HclBody }[]> {
   const tests: { file: string; body: HclBody }[] = []
   for (const directory of [path, joinPath(path, TEST_DIRECTORY)]) {
-    for (const name of selectFiles((await tree.files.list(directory)) ?? [], 'test', reading.client)) {
+    for (const name of selectFiles((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
       const file = joinPath(directory, name)
-      const body = orReport({ tree, path: file }, { ...reading, optional: true }, () => tree.parse(file, TEST_SCHEMA))
+      const body = orReport({ tree, path: file }, { ...scan, optional: true }, () => tree.parse(file, TEST_SCHEMA))
       if (body !== undefined) tests.push({ file, body })
-      await pause(reading)
+      await pause(scan)
     }
   }
   return tests

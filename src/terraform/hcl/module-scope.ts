@@ -9,7 +9,7 @@ import { VariableType } from './variable-types.ts'
 /** The value that the caller gives a variable; undefined if it gives none. @throws NotConstant */
 export type Inputs = (name: string) => Value | undefined
 
-/** As `Inputs`. A root module also gets values as text, whose meaning depends on the type of the variable. */
+/** Like `InputVariableLookup`. A root module also gets values as text, which is parsed by the variable's type. */
 export type TypedInputs = (name: string, type: VariableType) => Value | undefined
 
 /** What the expressions of a module can refer to during `init`. `root` is the directory that the client runs in. */
@@ -67,7 +67,7 @@ export function fileFunctions({ tree, path: directory }: Directory): Functions {
   }
 }
 
-/** `var`, whose members need no declaration: it may be in a file that could not be read. */
+/** `var`. Undeclared variables are allowed, because the declaration may be in a file that could not be read. */
 class Variables extends Map<string, () => Value> {
   readonly #find: (name: string) => Value
 

@@ -8,18 +8,18 @@ import type { ProviderRequirement } from './provider-requirements.ts'
 import { type Directory, UnreadableFile } from './source-tree.ts'
 import { asString, attempt, EvaluationError, NotConstant } from './value.ts'
 
-/** A line of a file, from 1. */
+/** Lines count from 1. */
 export interface Place {
   readonly file: string
   readonly line: number
 }
 
-/** The place that needs something. If it is `optional`, a failure to fetch that does not fail the job. */
+/** Where a provider or module is required. If it is `optional`, a failed fetch does not fail the job. */
 export interface Origin extends Place {
   readonly optional: boolean
-  /** Only the state or another setup could need it, so it is no gap if its registry does not have it. */
+  /** Only the state or another setup could need the item, so it may be missing from its registry. */
   readonly isUnused?: boolean
-  /** Probably nobody needs it. It is fetched just in case, and what goes wrong is only a warning. */
+  /** The item is probably not needed. It is fetched just in case, and a failure is only a warning. */
   readonly isExtra?: boolean
 }
 
@@ -29,7 +29,7 @@ export interface Origin extends Place {
  */
 export type ProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
 
-/** What could not be followed. */
+/** A part of a configuration that the scan could not follow. */
 export interface Problem extends Place {
   readonly kind: ProblemKind
   readonly reason: string
@@ -41,36 +41,36 @@ export interface Problem extends Place {
   readonly directHost?: string
 }
 
-/** A call of something that must be fetched before its own needs can be read. */
+/** A call of a module that must be fetched before its own requirements can be read. */
 export interface RemoteCall extends Origin {
   /** As in a module block, evaluated. */
   readonly source: string
   readonly version: string | undefined
-  /** The names of the module blocks that lead here, joined by dots, as in `modules.json`. Only if the reading has a `key`. */
+  /** The dotted path of module blocks that lead here, as in `modules.json`. Set only if the scan has a `key`. */
   readonly key?: string
   /** Reads the called directory of the fetched package, with the arguments of this call. */
-  follow(directory: Directory, reading: Reading): Promise<void>
+  follow(directory: Directory, scan: Reading): Promise<void>
 }
 
-/** What `init` installs for some directories, without the needs of remote modules. */
+/** What `init` installs for some directories, without the requirements of remote modules. */
 export class Needs {
   readonly providers: (ProviderRequirement & Origin)[] = []
   readonly locked: (LockedProvider & Origin)[] = []
   readonly calls: RemoteCall[] = []
-  /** Those of other runs of `init`, which choose their own provider versions. They share the fields below with this one. */
+  /** Other runs of `init`, which choose their own provider versions. They share the fields below with this run. */
   readonly separate: Needs[] = []
   readonly problems: (Problem & Origin)[] = []
-  /** Local directories that were read as modules or as shared configuration, and so are no roots. */
+  /** Local directories that were read as modules or as shared configuration, and so are not roots. */
   readonly called = new Set<string>()
   /** Directories that are evidently roots, even if they are called: they have a backend or tests. */
   readonly roots = new Set<string>()
-  /** Directories whose `terragrunt.hcl` a unit below them includes. */
+  /** Directories whose `terragrunt.hcl` is included by a unit below them. */
   readonly parents = new Set<string>()
   /** The clients that the files were evidently written for. */
   readonly clients = new Set<Client>()
 }
 
-/** The reading of one root configuration for one client. */
+/** The state of scanning one root configuration for one client. */
 export interface Reading {
   readonly client: Client
   /** The registry of Terragrunt's `tfr:///` addresses. */
@@ -79,11 +79,11 @@ export interface Reading {
   readonly needs: Needs
   /** True below an optional call. */
   readonly optional: boolean
-  /** As in `Origin`, for everything that this root needs. */
+  /** As in `RequirementLocation`, for everything that this root needs. */
   readonly isExtra?: boolean
   /** The key of the module that is being read, which is empty for the root. Set it to get the keys of calls. */
   readonly key?: string | undefined
-  /** Counts the directories read for this root. Modules that call each other many times multiply. */
+  /** Counts the directories read for this root, because nested module calls multiply. */
   readonly visits: { count: number }
   readonly signal?: AbortSignal | undefined
 }
@@ -92,32 +92,32 @@ export function startReading(options: Pick<Reading, 'client' | 'defaultOrigin'> 
   return { optional: false, ...options, needs: new Needs(), visits: { count: 0 } }
 }
 
-/** Continues a reading for another run of `init`, such as that of one unit of a stack. */
-export function readSeparately(reading: Reading): Reading {
-  const needs = { ...reading.needs, providers: [], locked: [], calls: [], separate: [] }
-  reading.needs.separate.push(needs)
-  return { ...reading, needs }
+/** Continues a scan for another run of `init`, such as that of one unit of a stack. */
+export function readSeparately(scan: Reading): Reading {
+  const needs = { ...scan.needs, providers: [], locked: [], calls: [], separate: [] }
+  scan.needs.separate.push(needs)
+  return { ...scan, needs }
 }
 
 const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init through this mirror before you export.'
 const MAX_VISITS = 20_000
 
 /** Counts a call. False if the root has made too many, which is reported once. */
-export function mayVisit({ visits, needs }: Reading, origin: Origin): boolean {
+export function mayVisit({ visits, needs }: Reading, location: Origin): boolean {
   visits.count += 1
   if (visits.count === MAX_VISITS + 1) {
-    needs.problems.push({ ...origin, kind: 'unknown', reason: `its root leads to more than ${MAX_VISITS} calls` })
+    needs.problems.push({ ...location, kind: 'unknown', reason: `its root leads to more than ${MAX_VISITS} calls` })
   }
   return visits.count <= MAX_VISITS
 }
 
-/** The origin for a line of the file at `path`. */
-export function originAt({ tree, path }: Directory, line: number, reading: Reading): Origin {
-  const optional = reading.optional || tree.files.isOptional?.(path) === true
-  return { file: tree.describe(path), line, optional, ...(reading.isExtra && { isExtra: true }) }
+/** The location for a line of the file at `path`. */
+export function originAt({ tree, path }: Directory, line: number, scan: Reading): Origin {
+  const optional = scan.optional || tree.files.isOptional?.(path) === true
+  return { file: tree.describe(path), line, optional, ...(scan.isExtra && { isExtra: true }) }
 }
 
-/** The problem of a file that cannot be parsed. @throws `error` if it is no `FileFault` */
+/** @throws `error` if it is not a `FileFault` */
 export function problemOf(error: unknown, file: string): Problem {
   if (!(error instanceof FileFault)) throw error
   return {
@@ -129,12 +129,12 @@ export function problemOf(error: unknown, file: string): Problem {
 }
 
 /** Calls `parse` for a file. If the file is invalid, reports that and returns undefined. */
-export function orReport<T>(file: Directory, reading: Reading, parse: () => T): T | undefined {
+export function orReport<T>(file: Directory, scan: Reading, parse: () => T): T | undefined {
   try {
     return parse()
   } catch (error) {
-    const origin = originAt(file, 1, reading)
-    reading.needs.problems.push({ ...origin, ...problemOf(error, origin.file) })
+    const location = originAt(file, 1, scan)
+    scan.needs.problems.push({ ...location, ...problemOf(error, location.file) })
     return undefined
   }
 }
@@ -145,16 +145,15 @@ export function evaluateString(item: HclItem | undefined, scope: Scope): string 
   return value === null ? undefined : asString(value).trim()
 }
 
-/** Calls `compute`. If it needs something that is not constant, reports that about `what` and returns undefined. */
-export function orUnknown<T>(what: string, origin: Origin, { needs }: Reading, compute: () => T): T | undefined {
+/** Calls `compute`. If its value is not constant, reports a problem about `what` and returns undefined. */
+export function orUnknown<T>(what: string, location: Origin, { needs }: Reading, compute: () => T): T | undefined {
   const result = attempt(compute)
   if (!(result instanceof NotConstant)) return result
-  needs.problems.push(unknownProblem(what, origin, result))
+  needs.problems.push(unknownProblem(what, location, result))
   return undefined
 }
 
-/** The problem that `what` has no constant value. */
-export function unknownProblem(what: string, origin: Origin, cause: NotConstant): Problem & Origin {
+export function unknownProblem(what: string, location: Origin, cause: NotConstant): Problem & Origin {
   const remedy = cause.remedy ?? (cause instanceof EvaluationError ? CHECK_EXPRESSION : undefined)
-  return { ...origin, kind: 'unknown', reason: `${what} cannot be evaluated: ${cause.message}`, remedy }
+  return { ...location, kind: 'unknown', reason: `${what} cannot be evaluated: ${cause.message}`, remedy }
 }

@@ -12,8 +12,8 @@ export interface ProviderPattern {
 }
 
 /**
- * Reads a pattern as clients do: `NAMESPACE/TYPE` or `HOST/NAMESPACE/TYPE`, with `*` for all that follows. `registry` is
- * the host of those without one. The reason if clients refuse it.
+ * Parses `NAMESPACE/TYPE` or `HOST/NAMESPACE/TYPE` as clients do. Only `*` may follow a `*`. `registry` is the default
+ * host. Returns the reason if clients reject the pattern.
  */
 export function parsePattern(text: string, registry: string): ProviderPattern | string {
   const [type = '', namespace = '', host = registry, ...rest] = text.split('/').reverse()
@@ -34,24 +34,24 @@ function readHost(text: string): string | undefined {
   return unlessInvalid(() => parseHostname(text)) ?? (isAccepted ? text.toLowerCase() : undefined)
 }
 
-/** Unlike registries, clients refuse underscores. */
+/** Unlike registries, clients reject underscores. */
 function readNames({ namespace, type }: { namespace: string; type: string }) {
   const name = (text: string) => (text === '*' ? 'any' : text)
   const parts = { hostname: 'any.example', namespace: name(namespace), type: name(type) }
   return `${namespace}${type}`.includes('_') ? undefined : unlessInvalid(() => parseProviderAddress(parts))
 }
 
-/** Which providers a client looks for at each of its sources. */
+/** Decides which installation methods a client uses for a provider. */
 export class SourceRules {
   readonly #registry: string
   readonly #parsed = new Map<string, ProviderPattern | string>()
 
-  /** `registry`: the host of providers that are written without one. */
+  /** `registry` is the default host of patterns. */
   constructor(registry: string) {
     this.#registry = registry
   }
 
-  /** Providers of a host that cover all distinctions that the patterns of these sources make. */
+  /** Returns one provider of `hostname` for each case that the patterns of these methods distinguish. */
   samples(hostname: string, methods: readonly InstallationMethod[]): ProviderPattern[] {
     const patterns = methods.flatMap(({ include, exclude }) => this.#parse([...include, ...exclude]))
     const names = patterns.flatMap(({ namespace, type }) => [`${namespace}/${type}`, `${namespace}/*`])
@@ -81,7 +81,7 @@ export function withoutCovered(patterns: readonly ProviderPattern[]): ProviderPa
   return patterns.filter((pattern) => !patterns.some((other) => other !== pattern && covers(other, pattern)))
 }
 
-/** The form that client configurations have. */
+/** Formats a pattern for a CLI configuration. */
 export function formatPattern({ hostname, namespace, type }: ProviderPattern): string {
   return `${displayHostname(hostname as Hostname)}/${namespace}/${type}`
 }

@@ -1,21 +1,20 @@
 import { formatProviderAddress, type ProviderAddress } from '../protocol/provider-address.ts'
 import { isBuiltin } from './provider-source.ts'
 
-/** A provider that a module needs, because it says so or because it uses it. */
+/** A provider that a module declares or uses. */
 export interface ProviderRequirement {
   readonly source: ProviderAddress
-  /** All that the directory says of its version, one after the other; `parseVersionConstraint` takes it. */
+  /** All version constraints of the module, joined in the form that `parseVersionConstraint` accepts. */
   readonly constraint: string | undefined
   /** Where it is named first. */
   readonly file: string
   readonly line: number
 }
 
-/** One requirement for each provider, whatever the module calls it, with all that is said of its version. */
+/** Merges requirements and their version constraints by provider address, regardless of local names. */
 export class ProviderRequirements {
   readonly #found = new Map<string, { requirement: ProviderRequirement; constraints: Set<string> }>()
 
-  /** `constraint` is what one place says of the version. */
   add(source: ProviderAddress, constraint: string | undefined, { file, line }: { file: string; line: number }): void {
     if (isBuiltin(source)) return
     const key = formatProviderAddress(source)

@@ -24,7 +24,10 @@ const UNSUPPORTED = /duplicate capture group name|invalid character class range:
 /** `$$`, `$name` or `${name}` in a replacement. */
 const REFERENCE = /\$(\$|[\p{L}\p{Nd}_]+|\{[\p{L}\p{Nd}_]+\})/u
 
-/** Each match as `regex()` returns it: a string, a list of unnamed groups, or an object of named ones. @throws NotConstant */
+/**
+ * Yields each match as `regex()` returns it: a string, a list of unnamed groups, or an object of named groups.
+ * @throws NotConstant
+ */
 export function* findMatches(pattern: string, text: string): Generator<Value, undefined> {
   const regex = compile(pattern)
   const [groups, named] = [regex.groupCount(), Object.keys(regex.namedGroups()).length]
@@ -36,20 +39,23 @@ export function* findMatches(pattern: string, text: string): Generator<Value, un
   }
 }
 
-/** The result of Go's `ReplaceAllString`, in pieces, because it may be too large to join. @throws NotConstant */
+/**
+ * The result of Go's `ReplaceAllString`, in chunks, because it may be too large to join.
+ * @throws NotConstant
+ */
 export function replaceMatches(pattern: string, text: string, replacement: string): string[] {
   const regex = compile(pattern)
   spend(replacement.length / 8)
   const parts = replacement.split(REFERENCE)
-  const pieces: string[] = []
+  const chunks: string[] = []
   let end = 0
   for (const match of search(regex, text)) {
     spend(parts.length + replacement.length / 64)
-    pieces.push(text.slice(end, match.start()))
-    for (const [index, part] of parts.entries()) pieces.push(index % 2 === 0 ? part : expand(part, match))
+    chunks.push(text.slice(end, match.start()))
+    for (const [index, part] of parts.entries()) chunks.push(index % 2 === 0 ? part : expand(part, match))
     end = match.end()
   }
-  return [...pieces, text.slice(end)]
+  return [...chunks, text.slice(end)]
 }
 
 function expand(reference: string, match: Matcher): string {

@@ -10,21 +10,21 @@ import { readUnit, readUnitStack } from './terragrunt/needs.ts'
 export const ROOT_FILES: readonly FileKind[] = ['module', 'lock', 'stack', 'terragruntUnit', 'terragruntStack']
 
 /**
- * Reads what `init` installs in a directory, whether it is a root module, a Terraform Stack, or a Terragrunt unit or
- * stack. What cannot be understood becomes a problem of the reading, and costs nothing else.
- * @throws the reason of the signal
+ * Finds what `init` installs in a root module, a Terraform Stack, or a Terragrunt unit or stack. Anything that cannot
+ * be understood is recorded as a problem, and the scan continues.
+ * @throws the signal's abort reason
  */
-export async function readRoot(directory: Directory, reading: Reading): Promise<void> {
+export async function readRoot(directory: Directory, scan: Reading): Promise<void> {
   const kinds = new Set((await directory.tree.files.list(directory.path))?.map(kindOfFile))
   if (kinds.has('stack')) {
-    reading.needs.clients.add('terraform')
-    await readStack(directory, reading)
+    scan.needs.clients.add('terraform')
+    await readStack(directory, scan)
   }
-  if (kinds.has('terragruntStack')) await readUnitStack(directory, reading)
-  if (!kinds.has('terragruntUnit')) return await readRootModule(directory, reading)
-  // The lock file tells the client before the module of the unit is fetched, and counts even if that fails.
-  if (kinds.has('lock')) readLock(directory, reading)
-  await readUnit(directory, reading)
+  if (kinds.has('terragruntStack')) await readUnitStack(directory, scan)
+  if (!kinds.has('terragruntUnit')) return await readRootModule(directory, scan)
+  // The lock file identifies the client before the unit's module is fetched, and counts even if the fetch fails.
+  if (kinds.has('lock')) readLock(directory, scan)
+  await readUnit(directory, scan)
 }
 
 const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 }, output: { labels: 1 } }

@@ -7,8 +7,8 @@ import { keptSyntax } from './kept-syntax.ts'
 import type { ObjectValue } from './value.ts'
 
 /**
- * The files of a checkout or of a module package, as a plain object. Paths are normalized and relative to its top directory, whose path is
- * empty. In a checkout they may begin with `../`.
+ * The files of a checkout or module package, as a plain object. Paths are normalized and relative to the top directory,
+ * whose path is empty. In a checkout they may begin with `../`.
  */
 export interface SourceFiles {
   /** The names of the configuration files in a directory; undefined if there is no such directory. */
@@ -17,9 +17,9 @@ export interface SourceFiles {
   read(path: string): string | undefined
   /** The syntax of a file that has no text of its own, because it is generated. @throws FileFault */
   syntax?(path: string): HclBody | undefined
-  /** The values of a variable file, for files that keep track of the values that are used. */
+  /** The values of a variable file, for implementations that track which values are used. */
   variables?(path: string): ObjectValue | undefined
-  /** Whether a file or directory exists, if that is known. Packages, which know only their configuration files, lack it. */
+  /** Whether a file or directory exists, if known. Absent for packages, which know only their configuration files. */
   exists?(path: string): boolean | undefined
   /** The directory that a symbolic link leads to; else `directory` itself. */
   realPath?(directory: string): string
@@ -29,13 +29,13 @@ export interface SourceFiles {
   describe?(path: string): string
   /** True if a failure to fetch what this file needs does not fail the job. */
   isOptional?(path: string): boolean
-  /** The environment variables that the user gave for `init`. Those of this process are never read: they may be secret. */
+  /** The environment variables that the user gave for `init`. `process.env` is never read: it may hold secrets. */
   readonly environment?: ReadonlyMap<string, string> | undefined
-  /** The absolute paths of a checkout, which Terragrunt computes with. */
+  /** The absolute paths of a checkout, for Terragrunt's path functions. */
   readonly location?: CheckoutLocation | undefined
 }
 
-/** Absolute paths with slashes. They are only names: no file is opened by them. */
+/** Absolute paths with forward slashes. They are never used to open files. */
 export interface CheckoutLocation {
   readonly directory: string
   /** The top of the git work tree, if there is one. */
@@ -48,13 +48,13 @@ export interface Directory {
 }
 
 /** About 80 MB. A megabyte of dense expressions has half a million nodes, and an ordinary file a few hundred. */
-const MAX_KEPT_NODES = 1_500_000
+const MAX_RETAINED_NODES = 1_500_000
 
 /** Source files, and what was parsed from them. */
 export class SourceTree {
   readonly files: SourceFiles
   readonly #parsed = new Map<string, unknown>()
-  #keptNodes = 0
+  #retainedNodes = 0
 
   constructor(files: SourceFiles) {
     this.files = files
@@ -68,11 +68,11 @@ export class SourceTree {
 
   /** Counts syntax that stays in memory with this tree, and returns it. @throws UnreadableFile if it does not fit */
   keep<T extends object>(syntax: T): T {
-    const nodes = this.#keptNodes + countNodes(syntax)
-    if (nodes > MAX_KEPT_NODES)
+    const nodes = this.#retainedNodes + countNodes(syntax)
+    if (nodes > MAX_RETAINED_NODES)
       throw new UnreadableFile('too many expressions to keep in memory with those of the other files')
-    keptSyntax.getStore()?.(nodes - this.#keptNodes)
-    this.#keptNodes = nodes
+    keptSyntax.getStore()?.(nodes - this.#retainedNodes)
+    this.#retainedNodes = nodes
     return syntax
   }
 

@@ -12,31 +12,31 @@ import type { Reading } from './needs.ts'
 import { type Directory, joinPath } from './source-tree.ts'
 import { asObject } from './value.ts'
 
-const CALLING: JsonSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
+const CALL_BLOCKS: JsonSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
 /** Stacks declare these like modules do. Their `provider` blocks are different, and need a requirement anyway. */
-const DECLARING: ReadonlySet<string> = new Set(['required_providers', 'locals', 'variable'])
-const SCHEMA: JsonSchema = { ...MODULE_SCHEMA, ...CALLING, provider: { labels: 2 } }
+const DECLARATION_BLOCKS: ReadonlySet<string> = new Set(['required_providers', 'locals', 'variable'])
+const SCHEMA: JsonSchema = { ...MODULE_SCHEMA, ...CALL_BLOCKS, provider: { labels: 2 } }
 
 /** Reads a Terraform Stack: its providers, its components and its embedded stacks. */
 export async function readStack(
   directory: Directory,
-  reading: Reading,
+  scan: Reading,
   caller: Omit<Caller, 'inputs'> = {},
 ): Promise<void> {
   const { tree, path } = directory
-  const merge = new ModuleMerge(DEFAULT_REGISTRIES[reading.client])
+  const merge = new ModuleMerge(DEFAULT_REGISTRIES[scan.client])
   const calls: (HclBlock & { readonly file: string })[] = []
-  for (const name of selectFiles((await tree.files.list(path)) ?? [], 'stack', reading.client)) {
+  for (const name of selectFiles((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
     const file = joinPath(path, name)
     merge.add(file, () => {
       const { attributes, blocks } = tree.parse(file, SCHEMA)
-      for (const block of blocks) if (Object.hasOwn(CALLING, block.type)) calls.push({ ...block, file })
-      return readDeclarations({ attributes, blocks: blocks.filter(({ type }) => DECLARING.has(type)) })
+      for (const block of blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
+      return readDeclarations({ attributes, blocks: blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type)) })
     })
-    await pause(reading)
+    await pause(scan)
   }
   const configuration = merge.merged()
-  addDeclared(configuration, tree, reading)
+  addDeclared(configuration, tree, scan)
   const scope = moduleScope(configuration, { directory, root: path, inputs: () => undefined })
   for (const { type, labels, body, file, line } of calls) {
     const { attributes } = body
@@ -44,6 +44,6 @@ export async function readStack(
     const inputs = (name: string) => given && asObject(evaluate(given.value, scope)).get(name)?.()
     const asComponent: Follow = (called, inner, how) => readModule(called, inner, { ...how, inputs })
     const call = { name: labels[0] ?? type, attributes, file, line }
-    await readCall(call, { ...caller, directory, scope }, reading, type === 'stack' ? readStack : asComponent)
+    await readCall(call, { ...caller, directory, scope }, scan, type === 'stack' ? readStack : asComponent)
   }
 }

@@ -2,7 +2,7 @@ import { FileFault } from './file-fault.ts'
 import type { Expression, ForExpression } from './hcl-body.ts'
 import type { HclCursor } from './hcl-cursor.ts'
 
-/** Templates and expressions contain each other. */
+/** Passed in, because templates and expressions contain each other. */
 export interface ExpressionGrammar {
   readExpression(cursor: HclCursor): Expression
   readLoopHead(cursor: HclCursor): Omit<ForExpression, 'value'>
@@ -95,9 +95,9 @@ export class TemplateReader {
     const cursor = this.#cursor
     let text = ''
     while (!this.#takeEnd()) {
-      const piece = this.#readPiece()
-      if (piece !== undefined) {
-        text += piece
+      const chunk = this.#readChunk()
+      if (chunk !== undefined) {
+        text += chunk
         continue
       }
       const opener = cursor.text.slice(cursor.offset, cursor.offset + 2)
@@ -118,7 +118,7 @@ export class TemplateReader {
     return lines.join('')
   }
 
-  #readPiece(): string | undefined {
+  #readChunk(): string | undefined {
     const cursor = this.#cursor
     const isQuoted = this.#form.end === 'quote'
     const plain = cursor.match(isQuoted ? QUOTED_TEXT : LINE_TEXT) ?? cursor.match(SIGIL)?.slice(-2)

@@ -21,7 +21,7 @@ export class NotConstant extends Error {
 /** The client fails to evaluate the expression too, so `try` and `can` catch it. */
 export class EvaluationError extends NotConstant {}
 
-/** Computes a value once, on first use. @throws NotConstant from the result, if the value depends on itself */
+/** Computes a value once, on first use. The returned function throws `NotConstant` if the value depends on itself. */
 export function lazy<T>(compute: () => T): () => T {
   let known: { readonly value: T } | undefined
   let isRunning = false

@@ -10,9 +10,9 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * @throws NotConstant if a `-var-file` could override it
  */
 export function findVariableArgument(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
-  const words = listArguments(environment)
-  for (const [index, word] of [...words.entries()].reverse()) {
-    const [, option, value = words[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
+  const args = listArguments(environment)
+  for (const [index, word] of [...args.entries()].reverse()) {
+    const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
     if (option === 'var-file')
       throw new NotConstant(`var.${name} may be set by -var-file, which is not read; add -var after that option`)
     if (option === 'var' && value.startsWith(`${name}=`)) return value.slice(name.length + 1)

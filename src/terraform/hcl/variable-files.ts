@@ -8,7 +8,7 @@ import { isObject, lazy, NotConstant, type Value } from './value.ts'
 
 /** Stands for a value that was not sent to the mirror. */
 const WITHHELD = 'withheld'
-/** Begins the line of a redacted file that names the files it stands for. Terragrunt may leave some of them out. */
+/** Begins the line of a redacted file that lists the original files. Terragrunt may exclude some of them. */
 const STANDS_FOR = '# stands for: '
 
 /** The values in `terraform.tfvars` and `*.auto.tfvars` of one directory. The files are parsed on first use. */
@@ -45,7 +45,10 @@ export class VariableFiles {
     return [...this.#requested]
   }
 
-  /** Undefined if no file sets the variable. `isExcluded` is true for the names of files that do not count. @throws NotConstant */
+  /**
+   * Returns undefined if no file sets the variable. `isExcluded` selects files to ignore.
+   * @throws NotConstant
+   */
   get(name: string, isExcluded?: (file: string) => boolean): Value | undefined {
     this.#requested.add(name)
     const excluded = isExcluded && this.#originalNames().map(isExcluded)
@@ -65,8 +68,8 @@ export class VariableFiles {
   }
 
   /**
-   * One file to stand for all of them; undefined if there are none. These files often hold secrets, so it has only the
-   * values and object members that were read through `get`, and the names of the others.
+   * One file that replaces all variable files, or undefined if there are none. They often hold secrets, so it has only
+   * the values and object members that were read through `get`, and the names of the others.
    */
   redacted(): string | undefined {
     if (this.#paths.length === 0) return undefined

@@ -25,7 +25,10 @@ const BITS: ReadonlyMap<Value, boolean> = new Map(Object.entries({ 0: false, 1: 
 const MAX_VALUES = 100_000
 const ANY: Expression = { kind: 'name', name: 'any' }
 
-/** The `type` of one variable. Methods throw `NotConstant`, which `try` does not catch: clients reject such a value outright. */
+/**
+ * The `type` of one variable. Its methods throw `NotConstant`, which HCL's `try` does not catch, because clients reject
+ * such a value outright.
+ */
 export class VariableType {
   readonly #name: string
   readonly #type: Expression | undefined
@@ -38,8 +41,8 @@ export class VariableType {
   }
 
   /**
-   * What the client makes of `TF_VAR_…` or `-var`. The text is an expression only if the variable has a type that is not primitive.
-   * A value that is not a string stands for its JSON, which is how Terragrunt passes it.
+   * Interprets `TF_VAR_…` or `-var` as clients do. The text is an expression only if the variable has a non-primitive
+   * type. A value that is not a string stands for its JSON, which is how Terragrunt passes it.
    */
   read(given: Value): Value {
     const type = this.#type
@@ -61,7 +64,7 @@ export class VariableType {
   #convert(value: Value, type: Expression): Value {
     if (++this.#converted > MAX_VALUES) throw new NotConstant(`var.${this.#name} is too large`)
     if (value === null) return null
-    const { name, args: [inner = ANY] = [] } = partsOf(type)
+    const { name, args: [inner = ANY] = [] } = splitType(type)
     const primitive = PRIMITIVES.get(name)
     if (primitive !== undefined) return primitive(value)
     if (name === 'any') return value
@@ -81,7 +84,7 @@ export class VariableType {
   }
 
   #member(given: (() => Value) | undefined, type: Expression): () => Value {
-    const { name, args: [inner = ANY, fallback = null] = [] } = partsOf(type)
+    const { name, args: [inner = ANY, fallback = null] = [] } = splitType(type)
     return lazy(() =>
       this.#guard(() => {
         if (name === 'optional') return this.#convert(given?.() ?? evaluate(fallback, EMPTY_SCOPE), inner)
@@ -119,7 +122,7 @@ export class VariableType {
 }
 
 /** `list` alone means `list(any)`. */
-function partsOf(type: Expression): { readonly name: string; readonly args?: readonly Expression[] } {
+function splitType(type: Expression): { readonly name: string; readonly args?: readonly Expression[] } {
   return isKind(type, 'call') || isKind(type, 'name') ? type : { name: '' }
 }
 

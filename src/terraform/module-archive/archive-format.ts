@@ -1,16 +1,16 @@
 import { isZstd } from '../../base/files/decompress.ts'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 
-/** How many bytes from the start of a file `detectFormat` needs. */
+/** How many bytes from the start of a file `detectArchiveFormat` needs. */
 export const HEAD_BYTES = 512
 
 export type OuterFormat = 'zip' | 'gzip' | 'bzip2' | 'xz' | 'zstd' | 'tar'
 
 /**
- * Finds the format of an archive by its first bytes, whatever its name or media type says. `stated` counts only where the
- * bytes do not tell (tar files in the format from before 1988 have no signature).
+ * Detects the format by the first bytes, regardless of name and media type. `declared` is only a fallback, because the
+ * tar format from before 1988 has no signature.
  */
-export function detectFormat(head: Buffer, stated: ArchiveFormat | undefined): OuterFormat | undefined {
+export function detectFormat(head: Buffer, declared: ArchiveFormat | undefined): OuterFormat | undefined {
   const starts = (...bytes: number[]) => bytes.every((byte, index) => head[index] === byte)
   // A zip without entries starts with its end record.
   if (starts(0x50, 0x4b, 0x03, 0x04) || starts(0x50, 0x4b, 0x05, 0x06)) return 'zip'
@@ -19,5 +19,5 @@ export function detectFormat(head: Buffer, stated: ArchiveFormat | undefined): O
   if (starts(0xfd, 0x37, 0x7a, 0x58, 0x5a, 0x00)) return 'xz'
   if (isZstd(head)) return 'zstd'
   if (head.subarray(257, 262).toString('latin1') === 'ustar') return 'tar'
-  return stated === 'tar' ? 'tar' : undefined
+  return declared === 'tar' ? 'tar' : undefined
 }

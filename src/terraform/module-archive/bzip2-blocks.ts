@@ -5,8 +5,8 @@ import bzip2 from '@openpgp/unbzip2-stream/lib/bzip2.js'
 const READ_BYTES = 256 * 1024
 
 /**
- * Unpacks a bzip2 file block by block, at most 46 MB at a time. The next block is unpacked only when somebody wants it, so
- * a bomb cannot fill the memory. Reads the file synchronously: use it in a thread of its own.
+ * Decompresses a bzip2 file on demand, one block (at most 46 MB) at a time, so that a bomb cannot fill the memory.
+ * Reads the file synchronously, so call it in a worker thread.
  * @throws Error of any kind if the file is damaged
  */
 export function* readBzip2(path: string): Generator<Buffer> {

@@ -21,8 +21,8 @@ export type ModuleRevision =
     }
 
 /**
- * The files of one module, readable in any order. There are no links, no `.git` and no paths that leave the directory. The
- * caller that opened the tree disposes of it, which deletes its temporary files.
+ * The files of one module, readable in any order. It has no links, no `.git` and no paths that leave the directory. The
+ * caller that opened the tree must dispose of it, which deletes its temporary files.
  */
 export interface ModuleTree extends AsyncDisposable {
   readonly revision: ModuleRevision

@@ -41,16 +41,16 @@ const MAX_PATH_LENGTH = 4_096
 const MAX_LINK_HOPS = 40
 /** Far deeper than any real module. Links can make deeper paths than an archive or a repository can contain. */
 const MAX_DEPTH = 256
-/** Names looked up while following links. Real modules need a few for each link, and other requests wait meanwhile. */
+/** Limits lookups while following links, which blocks other requests. Real modules need a few for each link. */
 const MAX_LINK_STEPS = 2_000_000
 const MAX_NOTES = 20
 
 /**
- * Turns the entries of a source into plain files. As in clients, a leading `/` is ignored and the last entry of a name wins.
- * Leaves out `.git`. Replaces links by copies of their targets, because clients do not create links when they unpack an
- * archive. Links that dangle, loop or leave the tree are left out and noted.
- * With `singleFolder`, the one directory at the top is left out of all paths (`//*`).
- * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, if there are no files, or beyond the limits
+ * Turns the entries of a source into plain files, without `.git`. As in clients, a leading `/` is ignored and the last
+ * entry of a name wins. Links become copies of their targets, because clients do not create links when they unpack an
+ * archive. Links that dangle, loop or leave the tree are left out, with a note. With `singleFolder`, the only top-level
+ * directory is stripped from all paths (`//*`).
+ * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, there are no files, or a limit is exceeded
  */
 export function layOutTree<Content>(
   entries: Iterable<SourceEntry<Content>>,
@@ -62,12 +62,12 @@ export function layOutTree<Content>(
     if (++count > limits.files) throw tooManyFiles(limits)
     insert(root, entry)
   }
-  const flattening = new Flattening(root, limits)
-  flattening.add(singleFolder ? onlyDirectory(root) : root, [])
-  if (flattening.files.size === 0) throw invalidModule('there are no files in it')
+  const flattener = new TreeFlattener(root, limits)
+  flattener.add(singleFolder ? onlyDirectory(root) : root, [])
+  if (flattener.files.size === 0) throw invalidModule('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
-  const sorted = [...flattening.files].sort(([a], [b]) => (a < b ? -1 : 1))
-  return { files: new Map(sorted), notes: flattening.notes }
+  const sorted = [...flattener.files].sort(([a], [b]) => (a < b ? -1 : 1))
+  return { files: new Map(sorted), notes: flattener.notes }
 }
 
 /** The error for a module whose files cannot be served. */
@@ -140,13 +140,13 @@ function onlyDirectory<C>(root: Directory<C>): Directory<C> {
   )
 }
 
-class Flattening<C> {
+class TreeFlattener<C> {
   readonly files = new Map<string, LaidOutFile<C>>()
   readonly notes: string[] = []
   readonly #root: Directory<C>
   readonly #limits: ModuleLimits
   /** The directories that we are in. Following a link to one of them would never end. */
-  readonly #within = new Set<Directory<C>>()
+  readonly #ancestors = new Set<Directory<C>>()
   #bytes = 0
   #visited = 0
   #linkSteps = 0
@@ -157,9 +157,9 @@ class Flattening<C> {
   }
 
   add(directory: Directory<C>, path: readonly string[]): void {
-    this.#within.add(directory)
+    this.#ancestors.add(directory)
     for (const [name, node] of directory) this.#addNode(node, [...path, name])
-    this.#within.delete(directory)
+    this.#ancestors.delete(directory)
   }
 
   #addNode(node: Node<C>, path: readonly string[]): void {
@@ -168,11 +168,11 @@ class Flattening<C> {
     if (path.length > MAX_DEPTH) throw invalidModule('its directories are nested too deeply once links are followed')
     const real = node.kind === 'link' ? this.#follow(node.target) : node
     if (real === undefined) {
-      this.#note(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
+      this.#addNote(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
     } else if (real.kind === 'file') {
       this.#addFile(real.file, path)
-    } else if (this.#within.has(real.children)) {
-      this.#note(`left out ${quote(path.join('/'))}: the link leads back to a directory that it is in`)
+    } else if (this.#ancestors.has(real.children)) {
+      this.#addNote(`left out ${quote(path.join('/'))}: the link leads back to a directory that it is in`)
     } else {
       this.add(real.children, path)
     }
@@ -216,7 +216,7 @@ class Flattening<C> {
     if (this.#linkSteps > MAX_LINK_STEPS) throw invalidModule('its links lead through too many other links')
   }
 
-  #note(text: string): void {
+  #addNote(text: string): void {
     if (this.notes.length < MAX_NOTES) this.notes.push(text)
   }
 }

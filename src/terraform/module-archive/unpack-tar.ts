@@ -37,13 +37,13 @@ export async function unpackTar(
       const found = await readEntry(entry, spool)
       if (found !== undefined) entries.push(found)
       if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
-      // Directories too: they make no file, but take time.
+      // Directories count too: they create no file, but take time.
       if (++count > 2 * limits.files) throw invalidModule(`it has more than ${limits.files} files and directories`)
     }
     await done
   } catch (error) {
     extract.destroy()
-    // The messages of decoders about damaged archives help nobody.
+    // The decoders' own messages about damaged archives are not helpful.
     throw isMirrorError(error) ? error : invalidModule(`its archive (${format}) is damaged`, error)
   }
   return entries
@@ -64,7 +64,7 @@ function unpackXz(source: Readable): Readable {
   return Readable.fromWeb(new xz.XzReadableStream(packed) as unknown as Parameters<typeof Readable.fromWeb>[0])
 }
 
-/** Undefined for what is neither file nor link: directories come by themselves. */
+/** Returns undefined for a directory, because the paths of files imply directories. */
 async function readEntry(entry: TarEntry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
   const { name: path, type, mode, linkname } = entry.header
   if (FILE_TYPES.has(type)) {

@@ -17,8 +17,8 @@ type Outcome =
   | { readonly failure: { readonly message: string; readonly code?: string; readonly syscall?: string } }
 
 /**
- * As `unpackArchive`, but in a separate thread, because decoders can be slow, above all with hostile archives.
- * @throws MirrorError `MODULE_INVALID`, `OVERLOADED`, `PROGRAM_MISSING`; the reason of `signal`
+ * Runs `unpackModuleArchive` in a worker thread, because decoders can be slow, especially on malicious archives.
+ * @throws MirrorError `MODULE_INVALID`, `OVERLOADED`, `PROGRAM_MISSING`; the signal's abort reason
  */
 export async function unpackInThread(job: UnpackJob, signal: AbortSignal): Promise<SourceEntry<SpoolPlace>[]> {
   using _thread = await threads.acquire(1, signal)

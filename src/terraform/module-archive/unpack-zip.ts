@@ -43,7 +43,10 @@ export async function unpackZip(
   return entries
 }
 
-/** Cuts off what follows the end record, such as the padding that bsdtar writes to a pipe. Clients ignore it; yauzl does not. */
+/**
+ * Removes data after the end record, such as the padding that bsdtar writes to a pipe. Clients ignore that data, but
+ * yauzl does not.
+ */
 async function trimPadding(path: string): Promise<void> {
   await using file = await open(path, 'r+')
   const { size } = await file.stat()
@@ -56,22 +59,22 @@ async function trimPadding(path: string): Promise<void> {
 }
 
 async function readEntry(zip: yauzl.ZipFile, entry: Entry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
-  const path = nameOf(entry)
+  const path = decodeEntryName(entry)
   const mode = entry.versionMadeBy >> 8 === UNIX ? entry.externalFileAttributes >>> 16 : 0
   if (path.endsWith('/') || (mode & FILE_TYPE) === DIRECTORY) return undefined
   if (entry.isEncrypted()) throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is encrypted`)
   if ((mode & FILE_TYPE) === LINK) {
     let target = ''
     if (entry.uncompressedSize > MAX_TARGET_BYTES) return { kind: 'link', path, target, from: 'folder' }
-    for await (const bytes of checked(zip, entry)) target += bytes.toString('utf8')
+    for await (const bytes of readWithCrcCheck(zip, entry)) target += bytes.toString('utf8')
     return { kind: 'link', path, target, from: 'folder' }
   }
-  const { offset, size } = await spool.add(checked(zip, entry))
+  const { offset, size } = await spool.add(readWithCrcCheck(zip, entry))
   return { kind: 'file', path, executable: (mode & 0o111) !== 0, size, content: { offset } }
 }
 
 /** Compares the checksum, as clients do; yauzl does not. */
-async function* checked(zip: yauzl.ZipFile, entry: Entry): AsyncGenerator<Buffer> {
+async function* readWithCrcCheck(zip: yauzl.ZipFile, entry: Entry): AsyncGenerator<Buffer> {
   let crc = 0
   for await (const bytes of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
     crc = crc32(bytes, crc)
@@ -81,7 +84,7 @@ async function* checked(zip: yauzl.ZipFile, entry: Entry): AsyncGenerator<Buffer
 }
 
 /** Some programs for Windows write backslashes between the names of a path. */
-function nameOf(entry: Entry): string {
+function decodeEntryName(entry: Entry): string {
   const name = entry.fileName as unknown as Buffer
   return new TextDecoder('utf-8', { fatal: false }).decode(name).replaceAll('\\', '/')
 }

@@ -10,16 +10,16 @@ import { unpackZip } from './unpack-zip.ts'
 export interface UnpackJob {
   /** The archive. */
   readonly path: string
-  /** Path of the new file that takes the contents of all files. */
+  /** The path of the new file that receives the contents of all files. */
   readonly spoolPath: string
-  /** The format according to the source. It counts only if the first bytes do not tell the format. */
+  /** The format that the source declares. Used only if the first bytes do not identify the format. */
   readonly stated: ArchiveFormat | undefined
   readonly limits: UnpackLimits
 }
 
 /**
- * Unpacks an archive of any format that clients support. Contents go to the spool file; names and links are returned as
- * the archive has them, and `layOutTree` checks them.
+ * Unpacks an archive of any format that clients support into the spool file. Names and links are returned unchanged,
+ * for `flattenModuleTree` to check.
  * @throws MirrorError `MODULE_INVALID`
  */
 export async function unpackArchive({

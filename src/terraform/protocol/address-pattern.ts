@@ -7,15 +7,15 @@ import { parseProviderAddress } from './provider-address.ts'
 declare const patternBrand: unique symbol
 
 /**
- * A set of providers (`HOST/NAMESPACE/TYPE`) or modules (`HOST/NAMESPACE/NAME/SYSTEM`), in lower case. A part that is `*`
- * stands for any name.
+ * A set of providers (`HOST/NAMESPACE/TYPE`) or modules (`HOST/NAMESPACE/NAME/SYSTEM`), in lower case. A `*` part
+ * matches any name.
  */
 export type AddressPattern = string & { readonly [patternBrand]: true }
 
 /** What a pattern without a host means, as in Terraform's own configuration. */
 const DEFAULT_HOST = 'registry.terraform.io'
 
-/** Parses a pattern as `include` and `exclude` of clients have them. Undefined if it is not one of this kind. */
+/** Parses the syntax of a client's `include` and `exclude`. Undefined if the text is not a pattern of this kind. */
 export function parseAddressPattern(text: string, kind: 'provider' | 'module'): AddressPattern | undefined {
   const given = text.split('/')
   const length = kind === 'provider' ? 3 : 4
@@ -37,14 +37,14 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
 }
 
 /**
- * Whether the full address of a provider or module is in the set. Letter case does not count: most registries ignore it, so
- * another spelling must not get around an exclusion. A program is not a provider, so no wildcard matches it.
+ * Matches the full address of a provider or module. Ignores case, as most registries do, so that another spelling
+ * cannot bypass an exclusion. No wildcard matches a program, because it is not a provider.
  */
 export function matchesAddress(pattern: AddressPattern, address: string): boolean {
   if (findProgram(address) !== undefined) return pattern === address
-  const wanted = pattern.split('/')
+  const expected = pattern.split('/')
   const parts = address.toLowerCase().split('/')
-  return parts.length === wanted.length && wanted.every((part, index) => part === '*' || part === parts[index])
+  return parts.length === expected.length && expected.every((part, index) => part === '*' || part === parts[index])
 }
 
 /** The addresses that are in both sets; undefined if there are none. Both patterns are of the same kind. */

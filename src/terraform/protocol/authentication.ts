@@ -1,6 +1,6 @@
 import type { Sha256 } from './package-hash.ts'
 
-/** The signer, judged at the time of signing. */
+/** The key that made a signature, validated as of the time of signing. */
 export interface Signer {
   /** Long id of the primary key, 16 upper-case hexadecimal digits. */
   readonly keyId: string
@@ -16,7 +16,7 @@ export interface Signer {
   readonly weak: boolean
 }
 
-/** Which rule let a package in, and on what evidence. */
+/** The rule under which a package was accepted, and the digests of the files that verify it. */
 export type Authentication =
   /** The digest is in a SHA256SUMS that a listed key signed. */
   | {
@@ -31,11 +31,11 @@ export type Authentication =
       readonly rule: 'unsigned-checksums'
       readonly digest: Sha256
       readonly sums: Sha256
-      /** The signature file as the origin gave it, if it did. It proves nothing: there is no key to check it with. */
+      /** The origin's signature file, if any. It proves nothing, because there is no key to verify it with. */
       readonly signature?: Sha256
     }
   /**
-   * There is no key and no SHA256SUMS. The digest is the `shasum` of the download document or, with `lockFile`, that of an
-   * imported archive that a lock file accepts.
+   * There is no key and no SHA256SUMS. The digest is the `shasum` of the download metadata. With `lockFile`, it is the
+   * digest of an imported archive that a lock file accepts.
    */
   | { readonly rule: 'stated-checksum'; readonly digest: Sha256; readonly lockFile?: true }

@@ -5,8 +5,8 @@ import { displayHostname, type Hostname, splitHostname } from './hostname.ts'
 export type Client = 'terraform' | 'tofu'
 
 /**
- * How a client reaches the mirror: by the network mirror protocol, by `host` blocks (the mirror stands in for the
- * registries themselves), or providers by the first and all else by the second.
+ * How a client reaches the mirror. `mirror` is the network mirror protocol. `host` uses `host` blocks, so that the
+ * mirror stands in for the registries. `both` uses the first for providers and the second for everything else.
  */
 export type Door = 'mirror' | 'host' | 'both'
 
@@ -15,9 +15,9 @@ export interface ClientConfigurationOptions {
   readonly door: Door
   /** Providers that the mirror does not serve come straight from their origins. */
   readonly direct: boolean
-  /** As clients reach the mirror; ends with `/`. https, but for `host` blocks alone. */
+  /** The mirror's URL for clients, ending with `/`. It must be https, unless only `host` blocks are used. */
   readonly baseUrl: string
-  /** Hosts that the mirror serves, in the spelling of `parseHostname`, and patterns such as `*.corp.example`. */
+  /** Hosts that the mirror serves, as `parseHostname` returns them, and patterns such as `*.corp.example`. */
   readonly origins: readonly string[]
   /** The token for the mirror; see `isBearerToken`. */
   readonly token?: string | undefined
@@ -33,7 +33,7 @@ export const TOKEN_PREFIX = 'tmr_'
 export const TOKEN_PLACEHOLDER = 'YOUR_TOKEN'
 export const CA_PLACEHOLDER = '/path/to/ca-bundle.pem'
 
-const BOTH_NOTICE = [
+const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
   '# "terramirror client-config --protocol host" avoids that.',
 ]
@@ -43,7 +43,7 @@ export function isBearerToken(text: string): boolean {
   return /^[\w.~+/-]+=*$/.test(text)
 }
 
-/** For people: where a client looks for its configuration. */
+/** A client's names, and where it looks for its configuration. */
 export interface ClientFacts {
   readonly name: string
   /** The program. */
@@ -79,20 +79,17 @@ export function networkMirrorUrl(baseUrl: string): string {
   return `${baseUrl}providers/`
 }
 
-/** True for such a URL, which people take for that of the mirror itself; `baseUrl` ends with `/`. */
+/** Users often mistake the network mirror URL for the mirror's base URL. `baseUrl` ends with `/`. */
 export function isNetworkMirrorUrl(baseUrl: string): boolean {
   return /\/providers(?:-uncompressed)?\/$/.test(baseUrl)
 }
 
-/**
- * The text of a CLI configuration, ready to be saved as it is. It ends with a line break. Every form is one with which
- * the real client runs.
- */
+/** A complete CLI configuration file, ending with a newline. The real clients accept every variant. */
 export function formatClientConfiguration(options: ClientConfigurationOptions): string {
   const { baseUrl, token } = options
-  const origins = sortOrigins(options.origins)
+  const origins = groupOrigins(options.origins)
   const blocks = [
-    ...(options.door === 'both' ? [BOTH_NOTICE] : []),
+    ...(options.door === 'both' ? [BOTH_PROTOCOLS_NOTICE] : []),
     ...(options.door === 'host' ? [] : [formatProviderInstallation(options, origins)]),
     ...(token === undefined ? [] : [formatMirrorCredentials(new URL(baseUrl), token)]),
     ...(options.door === 'mirror' ? [] : formatHostBlocks(options, origins)),
@@ -115,11 +112,11 @@ interface Origins {
   readonly plain: readonly Hostname[]
   /** Clients cannot build the URL to request these from a network mirror. */
   readonly withPort: readonly Hostname[]
-  /** `*.domain`: no client takes such a pattern. */
+  /** `*.domain`, which no client accepts. */
   readonly patterns: readonly string[]
 }
 
-function sortOrigins(origins: readonly string[]): Origins {
+function groupOrigins(origins: readonly string[]): Origins {
   const hosts = origins.filter((origin) => !origin.startsWith('*.')) as Hostname[]
   return {
     plain: hosts.filter((host) => splitHostname(host).port === undefined),
@@ -131,10 +128,10 @@ function sortOrigins(origins: readonly string[]): Origins {
 function formatProviderInstallation(options: ClientConfigurationOptions, origins: Origins): string[] {
   const { client, door, direct, baseUrl } = options
   const { plain, withPort, patterns } = origins
-  // With a host block, "direct" requests go to the mirror; without it, only the origin itself is left.
-  const aroundMirror = withPort.length > 0 && (direct || door === 'both')
+  // With a host block, "direct" requests go to the mirror. Without one, they go to the origin.
+  const bypassesNetworkMirror = withPort.length > 0 && (direct || door === 'both')
   const lines = ['provider_installation {', '  network_mirror {', `    url = ${quote(networkMirrorUrl(baseUrl))}`]
-  if (aroundMirror) lines.push(`    exclude = ${formatList(withPort)}`)
+  if (bypassesNetworkMirror) lines.push(`    exclude = ${formatList(withPort)}`)
   if (client === 'tofu' && plain.includes(CLIENTS.tofu.registry)) {
     lines.push(
       `    # With OpenTofu 1.12 or later, the lock file gets the hashes of all platforms for ${CLIENTS.tofu.registry}.`,
@@ -143,7 +140,7 @@ function formatProviderInstallation(options: ClientConfigurationOptions, origins
   }
   lines.push('  }')
   if (direct) lines.push(...formatDirect(plain, patterns))
-  else if (aroundMirror) {
+  else if (bypassesNetworkMirror) {
     lines.push('  # The host blocks below send these requests to the mirror too.')
     lines.push('  direct {', `    include = ${formatList(withPort)}`, '  }')
   }
@@ -157,15 +154,15 @@ function formatDirect(plain: readonly Hostname[], patterns: readonly string[]): 
     (pattern) =>
       `    # The mirror serves ${displayPattern(pattern)} too. Wildcard hosts are not supported here, so exclude each matching host that you use.`,
   )
-  // An empty list would exclude nothing, as no list does.
+  // An empty list means the same as no list.
   const exclude = plain.length === 0 ? [] : [`    exclude = ${formatList(plain)}`]
   return ['  direct {', ...lines, ...exclude, '  }']
 }
 
-function explainPorts(withPort: readonly Hostname[], door: Door): string[] {
+function explainPorts(withPort: readonly Hostname[], protocol: Door): string[] {
   const hosts = withPort.map(displayHostname).join(', ')
   return [
-    `# ${hosts}: a host with a port cannot be served by a network mirror${door === 'both' ? '.' : '; it needs a host block.'}`,
+    `# ${hosts}: a host with a port cannot be served by a network mirror${protocol === 'both' ? '.' : '; it needs a host block.'}`,
   ]
 }
 
@@ -213,7 +210,7 @@ function formatCredentials(label: string, token: string): string[] {
   return [`credentials ${quote(label)} {`, `  token = ${quote(token)}`, '}']
 }
 
-/** Clients refuse punycode in a configuration. */
+/** Clients reject punycode in a configuration. */
 function formatList(hosts: readonly Hostname[]): string {
   return `[${hosts.map((host) => quote(`${displayHostname(host)}/*/*`)).join(', ')}]`
 }

@@ -3,32 +3,43 @@ import { z } from 'zod'
 /** Where a mirror describes itself to a caller, below its base URL. */
 export const CLIENT_PROFILE_PATH = 'v1/client'
 
-/** Says for `?address=…&version=…` whether `exec` may download the files from their origin if the mirror fails to serve them. */
+/**
+ * Reports for `?address=…&version=…` whether `exec` may fall back to the origin if the mirror fails to serve the files.
+ */
 export const DIRECT_DOWNLOAD_PATH = 'v1/client/direct'
 
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 
-/** Names the identity that a client has had so far. Its JWT is then rejected rather than given a later identity or `auth.anonymous`. */
+/**
+ * Names the client's identity so far. A JWT that no longer matches it is rejected, instead of falling back to a later
+ * identity or `auth.anonymous`.
+ */
 export const REQUIRE_IDENTITY_HEADER = 'terramirror-require-identity'
 
 /** Has the error code in an error response for git, whose body is plain text. */
 export const ERROR_CODE_HEADER = 'terramirror-error'
 
-/** The codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin, because git may have credentials that the mirror lacks. */
+/**
+ * The error codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin,
+ * because git may have credentials that the mirror lacks.
+ */
 export const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
 
 /** Clients write these names into configuration files, so they must not need escaping. */
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)
 const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
 
-/** What one caller may use of a mirror. It names nothing that the caller's policy hides, except public registries with `strictAccess`. */
+/**
+ * What one caller may use on a mirror. It names nothing that the caller's policy hides, except public registries with
+ * `strictAccess`.
+ */
 export const ClientProfile = z.object({
   /** The name of the caller's static token, or the person or project of its JWT. */
   caller: z.string().optional(),
   /** The name of the identity that the caller's JWT matches. */
   identity: z.string().optional(),
-  /** The place of that identity among all, from 0. Of two tokens, the one with the lower rank is the better one. */
+  /** The position of that identity in the list, from 0. The token with the lower rank is preferred. */
   identityRank: z.number().optional(),
   /** Set if the mirror has identities, so that a JWT may change the caller's policy. */
   hasIdentities: z.boolean().optional(),
@@ -42,7 +53,7 @@ export const ClientProfile = z.object({
   origins: z.array(host),
   /** The names of programs, such as `terraform`. Missing if there are none. */
   programs: z.array(z.string()).optional(),
-  /** By git host: patterns of repositories such as `acme/*`, and how else its URLs begin. */
+  /** For each git host: repository patterns such as `acme/*`, and alternative URL prefixes. */
   git: z.record(
     host,
     z.object({ include: z.array(text), aliases: z.array(z.object({ prefix: text, path: text.optional() })) }),

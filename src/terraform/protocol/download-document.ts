@@ -5,27 +5,26 @@ import { type PackageHash, parsePackageHash, parseSha256 } from './package-hash.
 import { formatPlatform, type Platform } from './platform.ts'
 import type { PublishedPlatform, SigningKey } from './release-claim.ts'
 
-/** One platform as its download document states it, and where its SHA256SUMS and signature are to be had. */
+/** The download metadata of one platform, with the URLs of its SHA256SUMS and signature. */
 export interface DownloadDocument extends Omit<PublishedPlatform, 'checksums'> {
-  /** Absolute, may carry a secret query; undefined if the document names none. */
+  /** Absolute, and may have a secret query. Undefined if the metadata has no such URL. */
   readonly sumsUrl: string | undefined
-  /** Likewise. */
+  /** Like `sumsUrl`. */
   readonly signatureUrl: string | undefined
 }
 
-/** Where the document comes from: its final URL, after redirects, and the requested platform. */
+/** The final URL of the metadata, after redirects, and the requested platform. */
 interface Source {
   readonly documentUrl: string
   readonly platform: Platform
 }
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: control bytes are what it looks for
-const NO_FILENAME = /^\.{0,2}$|[/\\\u0000-\u001f\u007f]/
+const INVALID_FILENAME = /^\.{0,2}$|[/\\\u0000-\u001f\u007f]/
 
 /**
- * Reads the `download` document of the provider registry protocol, parsed as JSON already. What decides over
- * authenticity is read strictly, so that a damaged document is never taken for one that lists no keys; the rest
- * permissively.
+ * Reads the `download` response of the provider registry protocol from parsed JSON. Fields that affect verification are
+ * read strictly, so that a damaged response never passes for one without keys. Other fields are read leniently.
  * @throws MirrorError `UPSTREAM_INVALID`
  */
 export function parseDownloadDocument(body: unknown, source: Source): DownloadDocument {
@@ -41,7 +40,7 @@ export function parseDownloadDocument(body: unknown, source: Source): DownloadDo
     archiveUrl,
     protocols: stringElements(body.protocols),
     signingKeys: parseSigningKeys(body.signing_keys, source),
-    statedHashes: parseStatedHashes(body.packages, source.platform),
+    statedHashes: parseDeclaredHashes(body.packages, source.platform),
     document: body,
     documentUrl: source.documentUrl,
     sumsUrl: resolveUrl(body, 'shasums_url', source),
@@ -50,23 +49,23 @@ export function parseDownloadDocument(body: unknown, source: Source): DownloadDo
 }
 
 function assertPlatform(body: JsonObject, source: Source): void {
-  const asked = source.platform
-  for (const [key, expected] of [['os', asked.os] as const, ['arch', asked.arch] as const]) {
-    const stated = body[key] ?? expected
-    if (stated === expected) continue
+  const requested = source.platform
+  for (const [key, expected] of [['os', requested.os] as const, ['arch', requested.arch] as const]) {
+    const declared = body[key] ?? expected
+    if (declared === expected) continue
     throw invalid(
       source,
-      `it is for another platform: "${key}" is ${quote(stated)}, but ${formatPlatform(asked)} was requested`,
+      `it is for another platform: "${key}" is ${quote(declared)}, but ${formatPlatform(requested)} was requested`,
     )
   }
 }
 
 function parseFilename(filename: JsonValue | undefined, source: Source): string {
-  if (typeof filename === 'string' && !NO_FILENAME.test(filename)) return filename
+  if (typeof filename === 'string' && !INVALID_FILENAME.test(filename)) return filename
   throw invalid(source, `"filename" is ${quote(filename)}, which is not a file name`)
 }
 
-/** Absent, null and blank are all "names none". */
+/** Returns undefined if the field is absent, null or blank. */
 function resolveUrl(body: JsonObject, key: string, source: Source): string | undefined {
   const reference = body[key] ?? ''
   if (typeof reference !== 'string') throw invalid(source, `"${key}" is not a string`)
@@ -77,8 +76,8 @@ function resolveUrl(body: JsonObject, key: string, source: Source): string | und
 }
 
 /**
- * An entry without a readable armor is kept, with an empty one: "keys are listed, but none can be read" is refused,
- * where "no keys are listed" may be accepted.
+ * Keeps an entry without readable armor, with an empty string. A release with only unreadable keys is rejected, whereas
+ * a release without keys may be accepted.
  */
 function parseSigningKeys(signingKeys: JsonValue | undefined, source: Source): SigningKey[] {
   if (signingKeys === undefined || signingKeys === null) return []
@@ -93,11 +92,11 @@ function parseSigningKeys(signingKeys: JsonValue | undefined, source: Source): S
   })
 }
 
-/** Unsigned claims: what cannot be read is as good as absent. */
-function parseStatedHashes(packages: JsonValue | undefined, platform: Platform): PackageHash[] {
+/** These hashes are unsigned, so invalid ones are ignored. */
+function parseDeclaredHashes(packages: JsonValue | undefined, platform: Platform): PackageHash[] {
   const key = formatPlatform(platform)
-  const stated = isJsonObject(packages) && Object.hasOwn(packages, key) ? packages[key] : undefined
-  const hashes = isJsonObject(stated) ? stringElements(stated.hashes).map(parsePackageHash) : []
+  const declared = isJsonObject(packages) && Object.hasOwn(packages, key) ? packages[key] : undefined
+  const hashes = isJsonObject(declared) ? stringElements(declared.hashes).map(parsePackageHash) : []
   return [...new Set(hashes.filter((hash) => hash !== undefined))]
 }
 

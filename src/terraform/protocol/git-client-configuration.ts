@@ -12,7 +12,7 @@ export interface GitClientOptions {
   /** Where clients reach the mirror; ends with `/`. */
   readonly baseUrl: string
   readonly hosts: GitHosts
-  /** The mirror has a private certificate authority, of which git must be told. */
+  /** The mirror has a private CA, which git must be configured to trust. */
   readonly hasOwnAuthority: boolean
   /** The token for the mirror. Only a `.gitconfig` contains it; jobs refer to their secret. */
   readonly token?: string | undefined
@@ -24,8 +24,8 @@ type GitSettings = Omit<GitClientOptions, 'target' | 'client'>
 export const TOKEN_MARK = '\0'
 
 /**
- * The lines that make git fetch from the mirror instead of its hosts: a part of a `.gitconfig`, or of a CI job. In a job they
- * take effect only after its own repository is checked out, which the mirror may not serve.
+ * The part of a `.gitconfig` or CI job that makes git fetch from the mirror. In a job, it takes effect only after the
+ * checkout, because the mirror may not serve the job's own repository.
  */
 export function formatGitClientConfiguration({ target, client, ...options }: GitClientOptions): string {
   if (target === 'gitconfig') return formatFile(options)

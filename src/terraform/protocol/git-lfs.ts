@@ -15,7 +15,7 @@ export function hasLfsRule(attributes: string): boolean {
   return /^[^#\n]*\sfilter=lfs\b/m.test(attributes)
 }
 
-/** Whether git replaces pointers with their files. `filters` is what it prints for `LIST_LFS_FILTERS`. */
+/** Whether git replaces pointers with their files. `filters` is the output for `LIST_LFS_FILTERS_ARGS`. */
 export function checksOutLfsFiles(filters: string, env: NodeJS.ProcessEnv): boolean {
   return filters !== '' && !filters.includes('--skip') && !skipsLfsFiles(env)
 }

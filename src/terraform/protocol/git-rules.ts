@@ -15,7 +15,7 @@ export const MODULE_DIRECTORIES = [
   `${HASH}/${HASH}`,
   'getter*/temp',
 ]
-/** The work trees of the modules in those directories. Hooks and provisioners create repositories of their own further down. */
+/** The work trees of modules in those directories. Deeper repositories belong to hooks and provisioners. */
 export const MODULE_WORK_TREES = [
   '.terraform*/**/modules/*',
   '.terraform*/**/init-from-module/*',
@@ -25,7 +25,7 @@ export const MODULE_WORK_TREES = [
   'getter*/temp',
 ]
 
-/** Another beginning of the URLs of a git host. `path` is what it stands for below `https://HOST/`. */
+/** An alternative URL prefix of a git host. It stands for `path` below `https://HOST/`. */
 export interface GitAlias {
   readonly prefix: string
   readonly path?: string | undefined
@@ -45,8 +45,8 @@ export type GitHosts = Readonly<Record<string, GitHostUrls>>
 export type GitSetting = readonly [key: string, value: string]
 
 /**
- * The settings that make git fetch from the mirror at `baseUrl`, which ends with a slash. `insteadOf` would redirect pushes
- * too, so a `pushInsteadOf` maps each prefix to itself.
+ * The settings that make git fetch from the mirror at `baseUrl`, which ends with a slash. `insteadOf` would also
+ * redirect pushes, so a `pushInsteadOf` maps each prefix to itself.
  */
 export function listGitRules(baseUrl: string, hosts: GitHosts): GitSetting[] {
   const rules = listGitPrefixes(hosts)
@@ -57,8 +57,8 @@ export function listGitRules(baseUrl: string, hosts: GitHosts): GitSetting[] {
 }
 
 /**
- * The repository that git requests from the mirror for a module source. Undefined if no rule matches the source, so that git
- * bypasses the mirror. As in git, the longest prefix wins.
+ * The repository that git requests from the mirror for a module source. As in git, the longest prefix wins. Undefined
+ * if no rule matches, in which case git bypasses the mirror.
  */
 export function routeGitSource(hosts: GitHosts, source: string): RepositoryAddress | undefined {
   const url = splitSource(source).location
@@ -67,12 +67,14 @@ export function routeGitSource(hosts: GitHosts, source: string): RepositoryAddre
   return rule && findRepositoryAddress(rule.host, rule.path + url.slice(rule.prefix.length).replace(/\/$/, ''))
 }
 
-/** One rule for each prefix. Hosts that differ only in their ports share the usual ssh prefixes, and the first gets them. */
+/** One rule for each prefix. If hosts differ only in their ports, the first gets their shared ssh prefixes. */
 export function listGitPrefixes(hosts: GitHosts): { prefix: string; host: string; path: string }[] {
   const entries = Object.entries(hosts)
   const rules = [
     ...entries.flatMap(([host, settings]) => configuredAliases(settings).map((alias) => ({ host, ...alias }))),
-    ...entries.flatMap(([host, { include = [] }]) => usualAliases(host, include).map((alias) => ({ host, ...alias }))),
+    ...entries.flatMap(([host, { include = [] }]) =>
+      defaultAliases(host, include).map((alias) => ({ host, ...alias })),
+    ),
   ]
   return rules
     .filter(({ prefix }, index) => rules.findIndex((rule) => rule.prefix === prefix) === index)
@@ -83,8 +85,8 @@ function configuredAliases({ url, aliases = [] }: GitHostUrls): GitAlias[] {
   return [...aliases, ...(url === undefined ? [] : [{ prefix: url }])].flatMap(withSshUrl)
 }
 
-/** The clone URLs that a host shows, as far as its name and its patterns tell them. */
-function usualAliases(host: string, include: readonly string[]): GitAlias[] {
+/** The standard clone URLs of a host, derived from its name and its repository patterns. */
+function defaultAliases(host: string, include: readonly string[]): GitAlias[] {
   const name = host.replace(/:\d+$/, '')
   const owners = include.flatMap((pattern) => /^([\w.-]+)\//.exec(pattern)?.[1] ?? [])
   const [, organization] = /^(.+)\.visualstudio\.com$/.exec(host) ?? []

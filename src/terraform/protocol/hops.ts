@@ -7,7 +7,7 @@ export const HOPS_HEADER = 'Terramirror-Hops'
 const maxHops = 16
 const hopPattern = /^[A-Za-z0-9-]{1,64}$/
 
-/** Reads the hop header of a request: at most 16 instance names; whatever is not a name is left out. */
+/** Returns at most 16 instance names, and skips invalid ones. */
 export function parseHops(header: string | undefined): readonly string[] {
   if (header === undefined) return []
   // A list of maxHops names is never longer than this; the rest of a longer header is ignored unread.
@@ -18,7 +18,7 @@ export function parseHops(header: string | undefined): readonly string[] {
     .slice(0, maxHops)
 }
 
-/** The header that the instance `instanceId` sends on: the hops so far and itself at the end. */
+/** The header that this instance sends upstream: the hops so far, then `instanceId`. */
 export function formatHops(hops: readonly string[], instanceId: string): string {
   return [...hops, instanceId].join(', ')
 }

@@ -5,7 +5,7 @@ export function tfenvRemote(baseUrl: string): string {
   return `${baseUrl}${RELEASES_PATH}${PROGRAMS.terraform.address.hostname}`
 }
 
-/** A shell script that points version managers at a mirror. It contains no credentials, because they print their URLs. */
+/** A shell script that points version managers at a mirror. It has no credentials, because they print their URLs. */
 export function formatInstallerConfiguration(baseUrl: string, programs: readonly string[]): string {
   const base = baseUrl.replaceAll("'", '%27')
   const releases = `${base}${RELEASES_PATH}`

@@ -6,7 +6,7 @@ import { findProgramNamed } from './programs.ts'
 import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
 import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './versions/version.ts'
 
-/** The kinds of versioned items, each with the type of its address. Add a kind here, then follow the compiler's errors. */
+/** The address type of each kind of versioned item. Add a kind here, then follow the compiler's errors. */
 export interface Addresses {
   provider: ProviderAddress
   module: ModuleAddress
@@ -28,7 +28,7 @@ export type ItemScope = ItemAddress & {
 export type ItemVersion = ItemScope & { readonly version: Version }
 
 interface Syntax<K extends ItemKind> {
-  /** The fields of an `ItemQuery` that select the segments of an address, in their order. No two kinds have equally many. */
+  /** The `ItemQuery` field for each segment of an address, in order. Each kind has a different number of them. */
   readonly segments: readonly ('origin' | 'namespace' | 'name' | 'type')[]
   readonly hasPlatforms: boolean
   readonly parse: (text: string) => Addresses[K]
@@ -64,7 +64,7 @@ export function forAddress<T, K extends ItemKind>(kinds: PerKind<T>, { kind, add
   return kinds[kind].at(address)
 }
 
-/** The kind whose syntax a full address, or a name that begins with one, has. Does not validate the segments. */
+/** Detects the kind from a name that begins with a full address. Does not validate the segments. */
 export function findKind(name: string): ItemKind | undefined {
   const { length } = name.split('/', 6)
   return ITEM_KINDS.find((kind) => SYNTAX[kind].segments.length === length)
@@ -73,7 +73,7 @@ export function findKind(name: string): ItemKind | undefined {
 /** The inverse of `formatItemAddress`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
 export function parseFullAddress(text: string): ItemAddress {
   const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({ kind, address: SYNTAX[kind].parse(text) })
-  // For text of no kind, the most common parser says what is expected.
+  // If no kind fits, the provider parser reports the expected form.
   return parseAs(findKind(text) ?? 'provider')
 }
 
@@ -94,8 +94,8 @@ export function formatItemName(scope: ItemScope): string {
 }
 
 /**
- * Parses a provider's `hashicorp/aws` or a module's `terraform-aws-modules/vpc/aws`, with a host before it or not. The name
- * of a program stands for the address under which it is cached.
+ * Parses a provider (`hashicorp/aws`) or module (`terraform-aws-modules/vpc/aws`), with an optional host. The name of a
+ * program stands for the address under which it is cached.
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
  */
 export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
@@ -116,7 +116,10 @@ export function namesHost(text: string): boolean {
   return parts.length === 4 || (parts.length === 3 && /[.:]/.test(parts[0] ?? ''))
 }
 
-/** Turns `ADDRESS@VERSION` into `ADDRESS VERSION`. Any other `@` may end a password, so it stays for error messages to hide. */
+/**
+ * Turns `ADDRESS@VERSION` into `ADDRESS VERSION`. Any other `@` stays, because it may end a password that error
+ * messages must redact.
+ */
 export function separateVersion(text: string): string {
   return text.replace(/^([^\s/:@]+(?:(?::\d+)?\/[^\s:@]+)?)@(?=v?\d[^/@]*$)/, '$1 ')
 }

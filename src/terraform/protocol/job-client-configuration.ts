@@ -28,7 +28,7 @@ const TOOLS: Readonly<Record<Client, { readonly action: string; readonly image: 
 }
 const JWT_DIRECTORY = '/var/run/secrets/terramirror'
 
-/** The YAML of a job that runs `init` through the mirror. It contains no secret: the job gets its token when it runs. */
+/** A job that runs `init` through the mirror. It contains no secret: the job gets its token at run time. */
 export function formatJobConfiguration(options: JobOptions): string {
   const { system, credentials } = options
   const hint = credentials?.kind === 'token' ? [SECRET_HINTS[system]] : []
@@ -36,7 +36,10 @@ export function formatJobConfiguration(options: JobOptions): string {
   return `${[...hint, ...format(options)].join('\n')}\n`
 }
 
-/** The identities that jobs use. Those with the issuer and audience of the login are for people, and count only if there is no other. */
+/**
+ * Identities with the issuer and audience of the login are for people, so they are returned only if there are no
+ * others.
+ */
 export function listJobIdentities<Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>>(auth: {
   readonly identities: readonly Identity[]
   readonly login?: { readonly identity: string } | undefined
@@ -73,7 +76,7 @@ function formatGitHubJob(options: JobOptions): string[] {
     '      - uses: actions/checkout@v4',
     `      - uses: ${TOOLS[client].action}`,
     `      - name: ${client} init`,
-    // Only a shell that is named runs with pipefail.
+    // GitHub sets pipefail only for an explicit shell.
     '        shell: bash',
     ...(credentials?.kind === 'token' ? ['        env:', `          ${TOKEN_VARIABLE}: ${GITHUB_SECRET}`] : []),
     '        run: |',

@@ -4,7 +4,10 @@ import { parsePackageHash } from './package-hash.ts'
 /** Clients write these into lock files, so they must not need escaping. */
 const hash = z.string().refine((text): boolean => parsePackageHash(text) === text)
 
-/** What `providers lock` records for one package. The response of `/v1/providers/ORIGIN/NAMESPACE/TYPE/VERSION/hashes/OS_ARCH`. */
+/**
+ * The hashes that `providers lock` records for one package, as returned by
+ * `/v1/providers/ORIGIN/NAMESPACE/TYPE/VERSION/hashes/OS_ARCH`.
+ */
 export const LockHashes = z.object({
   /** Computed from the verified archive. Absent if the archive cannot be unpacked. */
   h1: hash.optional(),

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { JsonObject } from '../../base/json.ts'
 
-/** Where a mirror tells anyone how to sign in, below its base URL. */
+/** Where a mirror serves its login settings to anyone, below its base URL. */
 export const LOGIN_PATH = 'v1/login'
 
 /** The scope that requests a refresh token. */
@@ -20,7 +20,7 @@ export const NO_MATCH = {
   issuer: 'its issuer is not configured here',
 }
 
-/** In the message for a verified JWT, this comes before `[INDEX]` of the identity. `terramirror login` reads that index. */
+/** Precedes the identity's `[INDEX]` in the message for a verified JWT. `terramirror login` reads that index. */
 export const MISSPELLED = 'its audience or issuer is spelled differently in auth.identities'
 
 /** True if the claim `aud` or `iss` has the expected value, apart from case, scheme, `:443` and a final slash. */
@@ -33,7 +33,7 @@ export function resembles(claim: unknown, expected: string): boolean {
 export const LoginSettings = z.object({
   issuer: z.url({ protocol: /^https$/ }),
   clientId: z.string(),
-  /** Google requires one from desktop clients, although they cannot keep it. */
+  /** Google requires a secret from desktop clients, although they cannot keep it secret. */
   publicClientSecret: z.string().optional(),
   /** The `aud` of the tokens that the mirror accepts. */
   audience: z.string(),

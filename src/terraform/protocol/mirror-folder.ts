@@ -2,10 +2,10 @@ import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
 import { findProviderAddress, formatProviderAddress, type ProviderAddress } from './provider-address.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 
-/*
- * The layout of directories that `terraform providers mirror` writes, and that clients read as a `filesystem_mirror`:
- * `HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip`. The documents of the network mirror protocol lie beside
- * the archives.
+/**
+ * The directory layout that `terraform providers mirror` writes and a `filesystem_mirror` reads:
+ * `HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip`. The JSON files of the network mirror protocol are
+ * next to the archives.
  */
 
 /** A provider archive in such a directory. */
@@ -24,7 +24,7 @@ export function mirrorFolderPath(archive: MirrorDirectoryArchive): string {
   return `${formatProviderAddress(archive.address)}/${mirrorFileName(archive)}`
 }
 
-/** The inverse of `mirrorFolderPath`; undefined for any other path. */
+/** The inverse of `formatMirrorDirectoryPath`. Returns undefined for any other path. */
 export function parseMirrorFolderPath(path: string): MirrorDirectoryArchive | undefined {
   const [filename = '', type = '', namespace = '', hostname = '', ...rest] = path.split('/').reverse()
   const [prefix, versionName = '', os, arch, ...more] = filename.replace(/\.zip$/, '').split('_')

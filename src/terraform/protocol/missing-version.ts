@@ -2,8 +2,9 @@ import { comparePrecedence, type Version } from './versions/version.ts'
 import { lowestMatching, type VersionConstraint } from './versions/version-constraint.ts'
 
 /**
- * `ADDRESS?version=CONSTRAINT&platform=OS_ARCH` below this path tells a mirror what a failed `init` needed. If the mirror has it
- * for the caller, the status is 200. Otherwise the error says why not. Each `hash` parameter is a hash in the lock file.
+ * `ADDRESS?version=CONSTRAINT&platform=OS_ARCH` below this path reports what a failed `init` needed. The status is 200
+ * if the mirror can serve that to the caller. Otherwise, the error explains why not. Each `hash` parameter is a hash
+ * from the lock file.
  */
 export const EXPLAIN_PATH = 'v1/client/explain/'
 
@@ -14,8 +15,8 @@ const NEIGHBORS = 2
 
 /** Names the versions that are closest to a constraint that none of them satisfies. `versions` are ascending. */
 export function nameNearestVersions(versions: readonly Version[], constraint: VersionConstraint): string {
-  const wanted = lowestMatching(constraint)
-  const below = versions.filter((version) => wanted === undefined || comparePrecedence(version, wanted) < 0).length
+  const lowest = lowestMatching(constraint)
+  const below = versions.filter((version) => lowest === undefined || comparePrecedence(version, lowest) < 0).length
   const nearest = versions.slice(Math.max(0, below - NEIGHBORS), below + NEIGHBORS)
   const others = versions.length > nearest.length ? [`${versions.length - nearest.length} more`] : []
   return new Intl.ListFormat('en').format([...nearest, ...others]) || 'no version'

@@ -63,7 +63,8 @@ export function formatModuleAddress({ hostname, namespace, name, targetSystem }:
 function parsePart(what: string, text: string, grammar: RegExp): string {
   if (grammar.test(text)) return text
   const hostile = text.length > 2 * MAX_PART_LENGTH || text === '.' || text === '..' || /[\p{Cc}/\\]/u.test(text)
-  if (hostile) throw refused(text, `a module's ${what} must be a short name, without slashes or control characters`)
+  if (hostile)
+    throw hostileInputError(text, `a module's ${what} must be a short name, without slashes or control characters`)
   throw invalid(
     text,
     what === 'target system'
@@ -72,7 +73,7 @@ function parsePart(what: string, text: string, grammar: RegExp): string {
   )
 }
 
-function refused(text: string, reason: string): MirrorError {
+function hostileInputError(text: string, reason: string): MirrorError {
   return inputError('HOSTILE_INPUT', 'a module address', text, reason)
 }
 

@@ -33,8 +33,8 @@ export function formatSourceChecksum(checksum: SourceChecksum): string {
 }
 
 /**
- * Finds the digest of an archive in a checksum file, as clients do. A line is `HEX`, `HEX  NAME` or `SHA256 (NAME) = HEX`,
- * where the name may have a path. The first line that fits counts.
+ * As in clients, a line is `HEX`, `HEX NAME` or `SHA256 (NAME) = HEX`, and the name may have a path. The first matching
+ * line wins.
  */
 export function findListedDigest(
   list: string,

@@ -18,29 +18,29 @@ export interface ModuleDownloadResponse {
 /** Where the files of one module version are. */
 export interface ModuleLocation {
   readonly source: RemoteModuleSource
-  /** The origin wants its token with the request for the archive (OpenTofu's `use_registry_credentials`). */
+  /** The archive request must carry the origin's token (OpenTofu's `use_registry_credentials`). */
   readonly withOriginToken: boolean
   /**
-   * The URL is certainly that of an archive. Otherwise, if its name has no suffix of an archive, it may be a page that says
-   * where the files are, as `findPageLocation` reads it.
+   * True if the URL is certainly an archive. Otherwise, a URL without an archive suffix may be a page that points to
+   * the files. See `findTerraformGetLocation`.
    */
   readonly isArchive: boolean
 }
 
 /**
- * Reads where a module's files are. As in clients, `location` of a JSON body counts on 200, else the header. A location
- * that starts with `/`, `./` or `../` is a URL relative to the endpoint. Everything else is a source as in a module block,
- * but neither a registry address nor a local path. With `use_registry_credentials` in the body, the location is a plain URL
- * of an archive (OpenTofu 1.12): `//` and parameters are then part of it.
+ * Reads where a module's files are. As in clients, `location` in the JSON body of a 200 response takes precedence over
+ * the header. A location that starts with `/`, `./` or `../` is relative to the endpoint. Anything else is a module
+ * source, but not a registry address or a local path. With `use_registry_credentials` in the body (OpenTofu 1.12), the
+ * location is a plain archive URL, including any `//` and parameters.
  * @throws MirrorError `UPSTREAM_INVALID` if there is no location; `MODULE_SOURCE_REFUSED`
  */
 export function parseModuleLocation(response: ModuleDownloadResponse): ModuleLocation {
   const document = (response.status === 200 ? parseJsonObject(response.body) : undefined) ?? {}
   const inBody = goField(document, 'location')
-  const stated = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
-  const location = stated ?? decodeHeader(response.header)
+  const declared = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
+  const location = declared ?? decodeHeader(response.header)
   if (location === undefined || location === '') throw noLocation(response.endpoint)
-  const useCredentials = stated === undefined ? undefined : goField(document, 'use_registry_credentials')
+  const useCredentials = declared === undefined ? undefined : goField(document, 'use_registry_credentials')
   const withOriginToken = useCredentials === true
   const source = typeof useCredentials === 'boolean' ? parseArchiveUrl(location, response.endpoint) : undefined
   if (source !== undefined) return { source, withOriginToken, isArchive: true }
@@ -56,8 +56,8 @@ export interface LocationPage {
 }
 
 /**
- * Finds the location that a page leads to, by its header `X-Terraform-Get` or by `<meta name="terraform-get" content="…">`.
- * Undefined if it leads nowhere.
+ * Reads a page's `X-Terraform-Get` header or `<meta name="terraform-get" content="…">`. Returns undefined if it has
+ * neither.
  * @throws MirrorError `MODULE_SOURCE_REFUSED`
  */
 export function findPageLocation({ url, header, body }: LocationPage): ModuleLocation | undefined {

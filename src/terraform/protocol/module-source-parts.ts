@@ -1,6 +1,6 @@
 /**
- * The parts of a module source, as go-getter splits it: `git::https://host/repo.git//sub/directory?ref=v1`. They stay as
- * written: escapes are neither decoded nor added.
+ * A module source as go-getter splits it: `git::https://host/repo.git//sub/directory?ref=v1`. Escapes are neither
+ * decoded nor added.
  */
 export interface SourceParts {
   /** The part before `::` in lower case; undefined without one. */
@@ -29,8 +29,8 @@ const REPOSITORY_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
 const SCP_STYLE = /^([A-Za-z0-9._~-]+)@([A-Za-z0-9._-]+):(?!\/\/)\/?(.+)$/s
 
 /**
- * Splits a source. Expands short forms: `github.com/a/b//c` and `git@github.com:a/b.git` become URLs of git repositories.
- * Also finds the subdirectory behind the ref of a git source (`?ref=v1//sub`), because no ref may contain `//`.
+ * Expands short forms such as `github.com/a/b//c` and `git@github.com:a/b.git` to git URLs. Also finds a subdirectory
+ * after a git ref (`?ref=v1//sub`), because no ref may contain `//`.
  */
 export function splitSource(text: string): SourceParts {
   const [, forced, rest = text] = FORCED_GETTER.exec(text) ?? []
@@ -45,7 +45,7 @@ export function splitSource(text: string): SourceParts {
   return parts.getter === 'git' && parts.subfolder === '' ? splitRef(parts) : parts
 }
 
-/** Joins the parts of a source; the inverse of `splitSource`. */
+/** The inverse of `splitModuleSource`. */
 export function joinSource({ getter, location, subfolder, query }: SourceParts): string {
   const parameters = query.map(({ text }) => text).join('&')
   return [

@@ -36,7 +36,7 @@ export interface HttpArchiveSource {
   /** From `archive=`, else from the suffix of the path. Undefined if only the content can tell. */
   readonly format: ArchiveFormat | undefined
   readonly checksum: SourceChecksum | undefined
-  /** Path below the root, as written. Its first part may be `*`, which stands for the only top directory. Empty for the root. */
+  /** The path below the root, as written, or empty. A leading `*` stands for the only top-level directory. */
   readonly subfolder: string
   readonly login: BasicLogin | undefined
 }
@@ -70,7 +70,7 @@ const FORMATS: readonly (readonly [suffix: string, format: ArchiveFormat])[] = [
 
 const GIT_PARAMETERS = ['ref', 'depth', 'sshkey', 'archive', 'checksum']
 /** What `git check-ref-format` forbids in a ref. */
-const NO_REF = /[\p{Cc} ~^:?*[\\]|\.\.|@\{|\/\/|^[-/.]|[/.]$|\/\.|\.lock(?:\/|$)/u
+const INVALID_REF = /[\p{Cc} ~^:?*[\\]|\.\.|@\{|\/\/|^[-/.]|[/.]$|\/\.|\.lock(?:\/|$)/u
 
 /**
  * Parses the `source` of a module block as clients do (with go-getter's detection).
@@ -83,8 +83,7 @@ export function parseModuleSource(text: string, registry: Hostname = DEFAULT_REG
 }
 
 /**
- * Parses the address of a git repository or an archive. Plain http is accepted here; the rules of the origin decide about
- * it.
+ * Parses the address of a git repository or an archive. Accepts plain http, which the origin's rules check later.
  * @throws MirrorError `MODULE_SOURCE_REFUSED`
  */
 export function parseRemoteSource(text: string): RemoteModuleSource {
@@ -137,7 +136,7 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
   })
 }
 
-/** Undefined if clients do not take the text for a module of a registry. */
+/** Returns undefined if clients do not treat the text as a registry address. */
 export function parseRegistrySource(text: string, registry: Hostname): ModuleSource | undefined {
   const [address = '', ...directories] = text.split('//')
   const parts = address.split('/')
@@ -146,7 +145,7 @@ export function parseRegistrySource(text: string, registry: Hostname): ModuleSou
   if (parts.length !== 4 || !hostname.includes('.') || NOT_REGISTRIES.has(hostname.toLowerCase())) return undefined
   try {
     const parsed = parseModuleAddress({ hostname, namespace, name, targetSystem })
-    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(directories.join('/'), 'registry') }
+    return { kind: 'registry', address: parsed, subfolder: parseSubdirectory(directories.join('/'), 'registry') }
   } catch (error) {
     if (error instanceof MirrorError && error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
     throw error
@@ -170,7 +169,7 @@ function gitSource({ query, subfolder }: SourceParts, url: URL): GitSource {
   const isSsh = url.protocol === 'ssh:'
   if (isSsh) repository.username = url.username
   const login = isSsh ? undefined : findLogin(url)
-  return { kind: 'git', url: repository, ref, subfolder: parseSubfolder(subfolder, 'git'), login }
+  return { kind: 'git', url: repository, ref, subfolder: parseSubdirectory(subfolder, 'git'), login }
 }
 
 /** Does not decode a plus sign to a space: refs have no spaces, but tags have build metadata. */
@@ -178,14 +177,14 @@ function parseRef(value: string): string | undefined {
   // `v1^{}` and `v1^0` name the commit of `v1`, which is what gets checked out anyway.
   const ref = decode(value)?.replace(/\^(?:0|\{(?:commit)?\})$/, '')
   if (ref === '') return undefined
-  if (ref === undefined || ref.length > 255 || NO_REF.test(ref))
+  if (ref === undefined || ref.length > 255 || INVALID_REF.test(ref))
     throw refusedSource('git', 'its ref is not valid in git')
   return /^[0-9a-f]{40}$/i.test(ref) ? ref.toLowerCase() : ref
 }
 
 /**
- * Clients resolve a ref in a fresh clone, where `origin/main` is the repository's branch `main`. Returns the repository's own
- * name for such a ref (`refs/heads/main`, `HEAD`); undefined for other refs.
+ * Clients resolve a ref in a fresh clone, where `origin/main` is the branch `main`. Returns the repository's own name
+ * for such a ref (`refs/heads/main`, `HEAD`), or undefined for other refs.
  */
 export function findRemoteRef(ref: string): string | undefined {
   const [, branch] = /^(?:(?:(?:refs\/)?remotes\/)?origin\/|(?=HEAD$))(.+)$/.exec(ref) ?? []
@@ -199,14 +198,14 @@ function parameter(query: readonly QueryParameter[], name: string): string {
 
 function archiveSource(parts: SourceParts, url: URL): HttpArchiveSource {
   const scheme = url.protocol.slice(0, -1)
-  const [archive, stated] = [parameter(parts.query, 'archive'), parameter(parts.query, 'checksum')]
-  // With `archive=false` or an unknown format, clients take the URL for a page.
+  const [archive, declared] = [parameter(parts.query, 'archive'), parameter(parts.query, 'checksum')]
+  // With `archive=false` or an unknown format, clients treat the URL as a page.
   const format = archive === '' ? formatBySuffix(url.pathname) : FORMATS.find(([suffix]) => suffix === archive)?.[1]
-  const checksum = stated === '' ? undefined : parseChecksum(stated, scheme)
+  const checksum = declared === '' ? undefined : parseChecksum(declared, scheme)
   const kept = parts.query.filter(({ name }) => name !== 'archive' && name !== 'checksum')
   const location = withoutLogin(url)
   location.search = kept.map(({ text }) => text).join('&')
-  const subfolder = parseSubfolder(parts.subfolder, scheme)
+  const subfolder = parseSubdirectory(parts.subfolder, scheme)
   return { kind: 'http-archive', url: location, format, checksum, subfolder, login: findLogin(url) }
 }
 
@@ -221,8 +220,8 @@ function parseChecksum(value: string, scheme: string): SourceChecksum {
   throw refusedSource(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
-/** Resolves `.`, `..` and empty parts. The path cannot leave the package. Only archives may have `*` for their only top directory. */
-function parseSubfolder(text: string, scheme: string): string {
+/** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
+function parseSubdirectory(text: string, scheme: string): string {
   const parts = posix
     .normalize(`./${text}`)
     .split('/')
@@ -235,11 +234,11 @@ function parseSubfolder(text: string, scheme: string): string {
 }
 
 /**
- * The name of a subdirectory as it can stand in a relative location. Clients percent-encode spaces and similar characters
- * in such a location and then look for a directory with the encoded name. Existing escapes stay as they are.
+ * Escapes a subdirectory for a relative location. Clients percent-encode spaces and similar characters there, and then
+ * look for a directory with the encoded name. Existing escapes stay as they are.
  */
-export function escapeSubfolder(subfolder: string): string {
-  return subfolder.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@/%-]/gu, encodeURIComponent)
+export function escapeSubfolder(subdirectory: string): string {
+  return subdirectory.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@/%-]/gu, encodeURIComponent)
 }
 
 function decode(value: string): string | undefined {
@@ -250,7 +249,7 @@ function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
   return refusedSource(scheme, 'this mirror fetches modules from git repositories (https, ssh) and https archives only')
 }
 
-/** The error for a source that is refused. Shows only its scheme, because the rest may contain a token. */
+/** Shows only the scheme of the source, because the rest may contain a token. */
 export function refusedSource(scheme: string, reason: string, cause?: unknown): MirrorError<'MODULE_SOURCE_REFUSED'> {
   const what = scheme === '' ? 'the module source is rejected' : `the module source (${scheme}) is rejected`
   return new MirrorError('MODULE_SOURCE_REFUSED', `${what}: ${reason}`, { scheme, reason }, cause)

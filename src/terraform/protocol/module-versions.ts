@@ -18,12 +18,12 @@ export interface ListedModuleVersion {
 }
 
 /**
- * An origin's list of a module's versions, canonical, each version once, in ascending order. Versions of equal precedence
- * (`1.0.0+b`, `1.0.0+a`) keep the origin's order, because clients install the first of them.
+ * An origin's versions of a module: canonical, unique and ascending. Versions of equal precedence (`1.0.0+b`,
+ * `1.0.0+a`) keep the origin's order, because clients install the first of them.
  */
 export interface ModuleVersions {
   readonly versions: readonly ListedModuleVersion[]
-  /** Where people find the module, as the origin says it: a URL or an address. Without user name, password and query. */
+  /** The URL or address at which people find the module, from the origin. Credentials and query are removed. */
   readonly source?: string | undefined
   /** What was left out and why, for the log. */
   readonly problems: readonly string[]
@@ -33,10 +33,10 @@ const MAX_SOURCE_LENGTH = 1_000
 const NOT_A_LIST = 'not a list of module versions (no "modules" with "versions")'
 
 /**
- * Reads the `versions` document of the module registry protocol from parsed JSON. As in clients, only the first element of
- * `modules` counts. If a version has several spellings, the canonical one is taken, else the one with a leading `v`, else
- * the first. `problems` reports the others (at most 20, then a count).
- * @throws MirrorError `UPSTREAM_INVALID` if the body is not such a document at all
+ * Reads the `versions` response of the module registry protocol from parsed JSON. As in clients, only the first element
+ * of `modules` counts. If a version has several spellings, prefers the canonical one, then the one with a leading `v`,
+ * then the first. `problems` reports the others (at most 20, then a count).
+ * @throws MirrorError `UPSTREAM_INVALID` if the body is not a version list
  */
 export function parseModuleVersions(body: unknown, source: VersionListSource): ModuleVersions {
   const module = findModule(body)

@@ -9,7 +9,7 @@ export interface IndexDocument {
 
 /** One platform's entry in `VERSION.json`. */
 export interface ArchiveEntry {
-  /** May be relative to the document. */
+  /** May be relative to `VERSION.json`. */
   readonly url: string
   /** Never empty; `zh:` before `h1:`. */
   readonly hashes: readonly PackageHash[]
@@ -26,10 +26,10 @@ export function indexDocument(versions: Iterable<Version>): IndexDocument {
 }
 
 /**
- * Builds `VERSION.json`, platforms in alphabetical order, hashes without duplicates and `zh:` first: a client that
- * finds `h1:` first unpacks the archive before it checks it. No archives give `{"archives":{}}`, which sends a client
- * on to its next source.
- * @throws Error if an archive has no hash or no URL, or a platform comes twice: clients would install it unchecked
+ * Builds `VERSION.json`, with sorted platforms and unique hashes. `zh:` comes first, because a client that finds `h1:`
+ * first unpacks the archive before it verifies it. Without archives, the result is `{"archives":{}}`, which makes a
+ * client try its next source.
+ * @throws Error if an archive has no hash or no URL, or a platform occurs twice: clients would install it unchecked
  */
 export function versionDocument(
   archives: Iterable<{ readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }>,

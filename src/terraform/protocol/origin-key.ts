@@ -1,6 +1,6 @@
 /**
- * Which of the configured origins a host belongs to: the one of its own name, else the longest pattern that it is below
- * (`*.corp.example`; on the default port only). `keys` are the keys of `origins` in the configuration.
+ * Returns the key of the `origins` setting that a host belongs to: its exact name, or else the longest matching
+ * pattern. Patterns such as `*.corp.example` match only the default port.
  */
 export function findOriginKey(keys: Iterable<string>, hostname: string): string | undefined {
   let longest: string | undefined

@@ -7,7 +7,7 @@ declare const packageHashBrand: unique symbol
 /** A SHA-256 digest as 64 lower-case hexadecimal digits. Only `parseSha256` makes one. */
 export type Sha256 = string & { readonly [sha256Brand]: true }
 
-/** A package hash as lock files and mirror documents write it: `zh:<hex sha256 of the zip>` or `h1:<base64>`. */
+/** A package hash as in lock files and `VERSION.json`: `zh:<hex sha256 of the zip>` or `h1:<base64>`. */
 export type PackageHash = (`zh:${string}` | `h1:${string}`) & { readonly [packageHashBrand]: true }
 
 const HEX = /^[0-9a-fA-F]{64}$/
@@ -30,7 +30,7 @@ export function assertSha256(text: string): Sha256 {
 
 export async function digestOf(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
   const hash = createHash('sha256')
-  for await (const piece of bytes) hash.update(piece)
+  for await (const chunk of bytes) hash.update(chunk)
   return assertSha256(hash.digest('hex'))
 }
 

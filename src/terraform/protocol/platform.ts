@@ -23,10 +23,10 @@ export function parsePlatform(text: string): Platform {
   return platform
 }
 
-/** The platform of two values out of a document, or undefined if one of them is not a word. */
+/** Builds a platform from two JSON values. Returns undefined if either is not a valid name. */
 export function toPlatform(os: unknown, arch: unknown): Platform | undefined {
-  const words = typeof os === 'string' && typeof arch === 'string' && WORD.test(os) && WORD.test(arch)
-  return words ? { os, arch } : undefined
+  const isValid = typeof os === 'string' && typeof arch === 'string' && WORD.test(os) && WORD.test(arch)
+  return isValid ? { os, arch } : undefined
 }
 
 /** As `parsePlatform`; undefined for any other text. */

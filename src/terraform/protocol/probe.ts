@@ -1,2 +1,2 @@
-/** Marks a request that no client needs, such as those of `doctor`. It does not count as a use, and is not put on the wanted list. */
+/** Marks a diagnostic request, as from `doctor`. It does not count as a use, and is not put on the wanted list. */
 export const PROBE_HEADER = 'Terramirror-Probe'

@@ -7,12 +7,12 @@ import { ANY_VERSION, parseVersionConstraint, type VersionConstraint } from './v
 export const PROGRAM_NAMES = ['terraform', 'tofu', 'terragrunt'] as const
 export type ProgramName = (typeof PROGRAM_NAMES)[number]
 
-/** Where a mirror serves programs, below its base URL. A maker's host and path follow. */
+/** Where a mirror serves programs, below its base URL. The vendor's host and path follow. */
 export const RELEASES_PATH = 'releases/'
 
 export const FIRST_SIGNED_TERRAGRUNT = '0.98.0' as Version
 
-/** A command line program, and how its maker publishes it. */
+/** A command line program, and how its vendor publishes it. */
 export interface Program {
   /** The name of its command. */
   readonly name: ProgramName
@@ -24,11 +24,11 @@ export interface Program {
   readonly site: string
   /** What precedes the version in the name of that directory. */
   readonly tagPrefix: '' | 'v'
-  /** The host and path of the maker's public key. */
+  /** The host and path of the vendor's public key. */
   readonly keyPath: string
-  /** False if the maker publishes the bare executable. */
+  /** False if the vendor publishes the bare executable. */
   readonly isZipped: boolean
-  /** What the names of the OpenPGP signature add to the name of `SHA256SUMS`. The usual one is first. */
+  /** Appended to the name of `SHA256SUMS` to name its OpenPGP signature. The usual suffix is first. */
   readonly signatureSuffixes: readonly [string, ...string[]]
   /** The same for the files of cosign. */
   readonly cosignSuffixes: readonly string[]
@@ -107,7 +107,7 @@ export function executableName(name: string, { os }: Platform): string {
   return os === 'windows' ? `${name}.exe` : name
 }
 
-/** The inverse of `archiveName`; undefined for any other file. */
+/** The inverse of `programArchiveName`. Returns undefined for any other file. */
 export function findArchivePlatform(program: Program, version: string, filename: string): Platform | undefined {
   const platform = parsePlatformName(/_([a-z0-9]+_[a-z0-9]+)(?:\.zip|\.exe)?$/.exec(filename)?.[1] ?? '')
   return platform && archiveName(program, version, platform) === filename ? platform : undefined
@@ -119,7 +119,7 @@ export function parseExactVersion(text: string): Version | undefined {
   return version === text.replace(/^v/, '') ? version : undefined
 }
 
-/** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15, not 1.15.0. Other text stays as it is. */
+/** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15. Other text is unchanged. */
 export function expandSeries(text: string): string {
   return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
 }
@@ -129,7 +129,7 @@ export function parseProgramVersion(text: string): VersionConstraint {
   return text === 'latest' ? ANY_VERSION : parseVersionConstraint(parseExactVersion(text) ?? expandSeries(text))
 }
 
-/** Splits a path that begins with a maker's host. What it does not have is undefined. */
+/** Splits a path that begins with a vendor's host. Missing parts are undefined. */
 export function parseReleasePath(
   path: string,
 ): { program: Program; version: Version | undefined; filename: string | undefined } | undefined {

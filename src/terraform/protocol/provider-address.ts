@@ -17,9 +17,9 @@ const PART = /^[\p{L}\p{Nd}][\p{L}\p{M}\p{Nd}_-]*$/u
 const LEGACY_NAMESPACE = '-'
 
 /**
- * Parses the three parts of an address, percent-decoded, in any letter case. Namespace and type follow terraform's
- * `ParseProviderPart`: letters, digits and dashes of any script, no dash first, last or doubled; and underscores, which
- * Terraform 1.16 began to allow. At most 128 characters: real clients take more than the 63 of a host label.
+ * Parses the three percent-decoded parts of an address, in any letter case. Namespace and type follow Terraform's
+ * `ParseProviderPart`: letters and digits of any script, single inner dashes, and (since Terraform 1.16) underscores.
+ * They may have 128 characters, because real clients accept more than the 63 of a host label.
  * @throws MirrorError `HOSTILE_INPUT` (also for every bad host), `INVALID_ADDRESS`
  */
 export function parseProviderAddress(parts: AddressParts): ProviderAddress {
@@ -42,7 +42,7 @@ export function parseProviderAddressText(text: string): ProviderAddress {
   return parseProviderAddress({ hostname, namespace, type })
 }
 
-/** The address of parts as records name them; undefined for any that `parseProviderAddress` would not give back so. */
+/** The address with exactly these parts, as in records. Undefined if they are invalid or not canonical. */
 export function findProviderAddress(parts: AddressParts): ProviderAddress | undefined {
   return unlessInvalid(() => {
     const address = parseProviderAddress(parts)
@@ -60,23 +60,29 @@ function parsePart(name: 'namespace' | 'type', text: string): string {
   assertHarmless(name, text)
   const part = foldCase(text)
   const plain = part.normalize('NFKC') === part
-  if (plain && PART.test(part) && !part.includes('--') && !part.endsWith('-') && lengthOf(part) <= MAX_PART_LENGTH) {
+  if (
+    plain &&
+    PART.test(part) &&
+    !part.includes('--') &&
+    !part.endsWith('-') &&
+    countCodePoints(part) <= MAX_PART_LENGTH
+  ) {
     return part
   }
   throw invalid(text, `a provider's ${name} is made of letters, digits, single dashes and underscores`)
 }
 
-/** Refuses what no client sends by mistake. Looks at no more text than a part can have. */
+/** Rejects input that no client sends by mistake. Checks the length first, to bound the work. */
 function assertHarmless(name: 'namespace' | 'type', text: string): void {
-  if (text.length > 2 * MAX_PART_LENGTH || lengthOf(text) > MAX_PART_LENGTH) {
-    throw hostile(text, `a provider's ${name} has at most ${MAX_PART_LENGTH} characters`)
+  if (text.length > 2 * MAX_PART_LENGTH || countCodePoints(text) > MAX_PART_LENGTH) {
+    throw hostileInputError(text, `a provider's ${name} has at most ${MAX_PART_LENGTH} characters`)
   }
   if (/[\p{Cc}/\\]/u.test(text))
-    throw hostile(text, `a provider's ${name} must not contain control characters or slashes`)
-  if (text === '.' || text === '..') throw hostile(text, `a provider's ${name} must not be a path`)
+    throw hostileInputError(text, `a provider's ${name} must not contain control characters or slashes`)
+  if (text === '.' || text === '..') throw hostileInputError(text, `a provider's ${name} must not be a path`)
 }
 
-function lengthOf(text: string): number {
+function countCodePoints(text: string): number {
   return Array.from(text).length
 }
 
@@ -89,7 +95,7 @@ function legacyAddress(hostname: Hostname, type: string): MirrorError<'INVALID_A
   return new MirrorError('INVALID_ADDRESS', `${input} is ${reason}; ${hint}`, { input, reason, hint })
 }
 
-function hostile(text: string, reason: string): MirrorError {
+function hostileInputError(text: string, reason: string): MirrorError {
   return inputError('HOSTILE_INPUT', 'a provider address', text, reason)
 }
 

@@ -2,19 +2,19 @@ import type { JsonObject, JsonValue } from '../../base/json.ts'
 import type { Platform } from './platform.ts'
 import type { Version } from './versions/version.ts'
 
-/*
- * The documents of the provider registry protocol as this mirror serves them. What clients and origins say in it is
- * read in `provider-versions.ts` and `download-document.ts`.
+/**
+ * The responses that this mirror serves in the provider registry protocol. `provider-versions.ts` and
+ * `download-metadata.ts` parse the responses of origins.
  */
 
-/** One version in the `versions` document. */
+/** One version in the `versions` response. */
 export interface VersionEntry {
   readonly version: Version
   readonly protocols: readonly string[]
   readonly platforms: readonly Platform[]
 }
 
-/** Builds the `versions` document: entries in the order given; `warnings` only where there are any. */
+/** Keeps the entries in the given order, and omits `warnings` if there are none. */
 export function versionsDocument(
   versions: readonly VersionEntry[],
   warnings: readonly string[],
@@ -27,23 +27,23 @@ export function versionsDocument(
   return { versions: entries, ...(warnings.length === 0 ? {} : { warnings }) }
 }
 
-/** Where a download document shall point to, relative to itself. */
+/** The links in download metadata, relative to its own URL. */
 export interface DownloadLinks {
   readonly archive: string
-  /** Used only where the origin's document names one. */
+  /** Used only if the origin's metadata has such a link. */
   readonly sums: string
   readonly signature: string
 }
 
 /**
- * The fields that clients read. No other is passed on: it may contain a link to another host, and clients take
- * `DOWNLOAD_URL` for `download_url`.
+ * The fields that clients read. Other fields are dropped, because they may link to another host: clients treat
+ * `DOWNLOAD_URL` as `download_url`.
  */
-const PASSED = ['protocols', 'os', 'arch', 'filename', 'shasum'] as const
+const FORWARDED_FIELDS = ['protocols', 'os', 'arch', 'filename', 'shasum'] as const
 
 /**
- * Builds a download document from the origin's: the fields that clients read, exactly as given, but for the three
- * links. A link that the origin does not name is not named here either. `packages` is left out if undefined.
+ * Copies the fields that clients read from the origin's download metadata, and replaces the three links. Omits links
+ * that the origin omits, and `packages` if it is undefined.
  */
 export function downloadDocument(
   given: JsonObject,
@@ -53,20 +53,19 @@ export function downloadDocument(
     readonly packages: JsonValue | undefined
   },
 ): JsonObject {
-  const document: JsonObject = {}
+  const metadata: JsonObject = {}
   const add = (key: string, value: JsonValue | undefined): void => {
-    if (value !== undefined) document[key] = value
+    if (value !== undefined) metadata[key] = value
   }
-  for (const key of PASSED) add(key, given[key])
-  document.download_url = parts.links.archive
-  if (isNamed(given.shasums_url)) document.shasums_url = parts.links.sums
-  if (isNamed(given.shasums_signature_url)) document.shasums_signature_url = parts.links.signature
+  for (const key of FORWARDED_FIELDS) add(key, given[key])
+  metadata.download_url = parts.links.archive
+  if (isNamed(given.shasums_url)) metadata.shasums_url = parts.links.sums
+  if (isNamed(given.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
   add('signing_keys', parts.signingKeys)
   add('packages', parts.packages)
-  return document
+  return metadata
 }
 
-/** Absent, null and blank all name nothing. */
 export function isNamed(reference: JsonValue | undefined): boolean {
   return typeof reference === 'string' && reference.trim() !== ''
 }

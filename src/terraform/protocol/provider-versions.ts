@@ -17,26 +17,26 @@ export interface ListedVersion {
   /** Milliseconds since 1970, if the list says so. */
   readonly publishedAt?: number | undefined
   readonly protocols: readonly string[]
-  /** Platforms that the list names; may be incomplete or empty, clients do not read it. */
+  /** May be incomplete or empty, because clients do not read it. */
   readonly platforms: readonly Platform[]
 }
 
 /** An origin's list of versions, canonical, each version once, in ascending order. */
 export interface ProviderVersions {
   readonly versions: readonly ListedVersion[]
-  /** Texts that the origin wants shown to users. */
+  /** The origin's messages for users. */
   readonly warnings: readonly string[]
-  /** What was left out, and why, in words for the log. */
+  /** What was left out and why, for the log. */
   readonly problems: readonly string[]
 }
 
 const NOT_A_LIST = 'not a list of provider versions (no array "versions")'
 
 /**
- * Reads the `versions` document of the provider registry protocol, parsed as JSON already. One bad entry never hides
- * the good ones: it is left out, with a line in `problems` (at most 20, then a count). Of two spellings of one version
- * the canonical one is taken, else the first. `"versions": null` is an empty list, as Go reads it.
- * @throws MirrorError `UPSTREAM_INVALID` if the body is not such a document at all
+ * Reads the `versions` response of the provider registry protocol from parsed JSON. An invalid entry is skipped and
+ * reported in `problems` (at most 20, then a count). If a version has several spellings, prefers the canonical one,
+ * then the first. As in Go, `"versions": null` is an empty list.
+ * @throws MirrorError `UPSTREAM_INVALID` if the body is not a version list
  */
 export function parseProviderVersions(body: unknown, source: VersionListSource): ProviderVersions {
   if (!isJsonObject(body) || (body.versions !== null && !Array.isArray(body.versions)))

@@ -3,9 +3,9 @@ import type { JsonObject } from '../../base/json.ts'
 import type { PackageHash, Sha256 } from './package-hash.ts'
 import type { Platform } from './platform.ts'
 
-/*
- * What an upstream says about one version of a provider, before anything of it is verified. `verify/` turns it into
- * authenticated packages; only those are ever recorded or served.
+/**
+ * An upstream's metadata for one provider version, before verification. `verify/` turns it into authenticated packages,
+ * and only those are recorded or served.
  */
 
 /** One entry of `signing_keys.gpg_public_keys`, exactly as the origin gave it. */
@@ -22,28 +22,28 @@ export interface SignedChecksums {
   readonly signature: Uint8Array
 }
 
-/** The origin publishes the platform, and says this about it. */
+/** The download metadata of a platform that the origin publishes. */
 export interface PublishedPlatform {
   readonly kind: 'published'
   readonly platform: Platform
   /** The exact name in SHA256SUMS; never derived from type, version or platform. */
   readonly filename: string
-  /** `shasum` of the document; undefined if absent or not a digest. */
+  /** Undefined if the field is absent or not a digest. */
   readonly shasum: Sha256 | undefined
-  /** Absolute URL of the archive, resolved against the document's final URL. May carry a secret query. */
+  /** Absolute URL of the archive, resolved against `documentUrl`. May carry a secret query. */
   readonly archiveUrl: string
   /** `protocols` as given; empty if absent. */
   readonly protocols: readonly string[]
   readonly signingKeys: readonly SigningKey[]
-  /** Index into `ReleaseClaim.checksums`; undefined if the document names no SHA256SUMS. */
+  /** Index into `UnverifiedRelease.checksums`, or undefined if the metadata names no SHA256SUMS. */
   readonly checksums: number | undefined
   /** Unsigned hashes of this platform from `packages` (OpenTofu), known schemes only. */
   readonly statedHashes: readonly PackageHash[]
-  /** The download document as given, unknown keys included. */
+  /** The original download metadata, including unknown keys. */
   readonly document: JsonObject
-  /** Final URL of the document, after redirects. May carry a secret query. */
+  /** Final URL of the download metadata, after redirects. May carry a secret query. */
   readonly documentUrl: string
-  /** Set if a mirror derived the document from that of another platform. */
+  /** Set if a mirror derived the metadata from that of another platform. */
   readonly derived?: true | undefined
 }
 
@@ -64,16 +64,16 @@ export type PlatformClaim =
       readonly isLeftOut?: true
     }
 
-/** One SHA256SUMS with its signature, byte for byte, or why they could not be had. */
+/** The exact bytes of one SHA256SUMS and its signature, or the errors from fetching them. */
 export interface ChecksumsClaim {
   readonly sumsUrl: string
   readonly signatureUrl: string | undefined
   readonly sums: Uint8Array | MirrorError
-  /** Undefined if the document names no signature URL. */
+  /** Undefined if the download metadata has no signature URL. */
   readonly signature: Uint8Array | MirrorError | undefined
 }
 
-/** All that an upstream says about one version, as of one moment. */
+/** A snapshot of an upstream's metadata for one version. */
 export interface ReleaseClaim {
   /** One entry for each requested platform, in the order of the query. */
   readonly platforms: readonly PlatformClaim[]

@@ -1,12 +1,12 @@
 import { type Platform, toPlatform } from './platform.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 
-/** What the name of a file says about its place in a provider release. */
+/** The role of a file in a provider release, according to its name. */
 export interface ReleaseFile {
   readonly role: 'package' | 'sums' | 'signature' | 'manifest'
   /** Undefined for a plain `SHA256SUMS` or `SHA256SUMS.sig`, which belongs to the packages beside it. */
   readonly release?: { readonly type: string; readonly version: Version; readonly spelling: string }
-  /** Only of a package. */
+  /** Set only for a package. */
   readonly platform?: Platform
 }
 
@@ -16,7 +16,7 @@ export const PACKAGE_NAME = 'terraform-provider-TYPE_VERSION_OS_ARCH.zip'
 const FILE_NAME =
   /^(?:terraform-provider-(?<type>[^\s/\\\p{Cc}]+)_(?<spelling>v?\d[^_]*)_)?(?:(?<os>[a-z0-9]+)_(?<arch>[a-z0-9]+)\.zip|(?<sums>SHA256SUMS|checksums\.txt)(?<signature>\.sig)?|manifest\.json)$/iu
 
-/** Parses a file name as GoReleaser and `providers mirror` write it, in any letter case. Undefined for any other name. */
+/** Parses a name as GoReleaser and `providers mirror` write it, ignoring case. Undefined for any other name. */
 export function parseReleaseFile(name: string): ReleaseFile | undefined {
   const groups = name.length > 255 ? undefined : FILE_NAME.exec(name)?.groups
   if (groups === undefined) return undefined
@@ -36,7 +36,7 @@ export function listedFiles(sums: string): string[] {
   return sums.split('\n').flatMap((line) => /^\S+ +\*?(.+)/.exec(line.trim())?.[1] ?? [])
 }
 
-/** True for a file or directory that tools leave in a module, and that is never served. State files contain secrets. */
+/** True for a file or directory that tools leave in a module. These are never served: state contains secrets. */
 export function isWorkingFile(name: string): boolean {
   // Configuration and templates may be named after state, such as `main.tfstate.tf`.
   const isState = /\.tfstate(?:\.|$)/.test(name) && !/\.(?:(?:tf|tofu)(?:\.json)?|tftpl|tpl)$/.test(name)

@@ -12,9 +12,12 @@ export interface RepositoryAddress {
 
 /** Hosts whose repositories are all `OWNER/NAME.git`, in any letter case. */
 const PUBLIC_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
-/** Decoded. A dash could begin an option of git, and a dot a hidden file. Hosts may ignore a final space, but policies do not. */
+/**
+ * A decoded segment. A leading dash could begin a git option, and a leading dot a hidden file. Hosts may ignore a
+ * trailing space, but policies do not.
+ */
 const SEGMENT = /^(?![-. ])[\p{L}\p{M}\p{N} ._~!&'()+,=@-]{1,100}(?<! )$/u
-/** Encoded. A segment becomes the name of a record. */
+/** The encoded length, because a segment becomes the name of a record. */
 const MAX_SEGMENT_LENGTH = 180
 /** A host becomes the name of a directory. */
 const HOST = /^[A-Za-z0-9[][\w.:\]-]{0,179}$/
@@ -63,7 +66,7 @@ function toHttpsPath(host: string, path: string): string {
   return host.endsWith('.visualstudio.com') ? path.replace(AZURE_SSH_PATH, '$2/_git/$3') : path
 }
 
-/** The directories below `https://HOST/` that the start of a path leads to. Only Azure DevOps has other ones over ssh. */
+/** Converts a path prefix to its form below `https://HOST/`. Only Azure DevOps has different paths over ssh. */
 export function httpsPrefixOf(host: string, prefix: string): string {
   if (host === 'dev.azure.com') return prefix.replace(/^v3\//, '')
   return host.endsWith('.visualstudio.com') ? prefix.replace(/^v3\/(?:[^/]+\/)?/, '') : prefix
@@ -84,7 +87,7 @@ export interface RepositoryCall {
   readonly subfolder: string
 }
 
-/** What a module source calls by https or ssh, without a port for ssh. Undefined for every other source. */
+/** Parses a git module source that uses https or ssh, and drops an ssh port. Undefined for every other source. */
 export function findRepositoryCall(source: string): RepositoryCall | undefined {
   return unlessInvalid(() => {
     // The key is for the client's own connection.

@@ -8,11 +8,10 @@ import type { Hostname } from './hostname.ts'
 export type ServiceName = 'providers.v1' | 'modules.v1'
 
 /**
- * What a host's service discovery document says, as plain JSON that can be remembered; `DiscoveryDocument.safeParse`
- * reads it back. Only `findService` makes a usable URL of an entry.
- * - `url`: final URL of the document, redacted; relative services resolve against it
- * - `services`: every service that is offered under a string, by identifier; absolute URLs ending in `/`,
- *   or `invalid:` where no client would use it
+ * A host's service discovery document, as plain JSON that can be cached. Use `findServiceUrl` to get a usable URL.
+ * `url` is the final URL of the document, redacted. Relative services resolve against it.
+ * `services` has every service with a string value, by identifier. Each value is an absolute URL that ends in `/`, or
+ * `invalid:` if no client would use the URL.
  */
 export const DiscoveryDocument = z
   .object({ url: z.string(), services: z.record(z.string(), z.string()).readonly() })
@@ -76,13 +75,13 @@ function isUsable(url: URL): boolean {
   return (url.protocol === 'https:' || url.protocol === 'http:') && url.username === '' && url.password === ''
 }
 
-/** Fit to be remembered: what no client would use leaves no trace of its credentials, and `findService` refuses it. */
+/** The result is safe to cache: an unusable URL and its credentials become a marker that `findServiceUrl` rejects. */
 function absoluteUrl(reference: string, base: URL): string {
   const url = URL.parse(reference, base)
   return url !== null && isUsable(url) ? baseUrl(url).href : UNUSABLE
 }
 
-/** Clients lose the query when they join paths to it; without the last slash they would lose its last directory too. */
+/** Clients drop the query when they append a path. Without a final slash, they would drop the last directory too. */
 function baseUrl(url: URL): URL {
   const base = new URL(url)
   base.search = ''

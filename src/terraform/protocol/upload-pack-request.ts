@@ -1,9 +1,9 @@
 /** A checkout requests one commit or ref. A longer list is a clone, which requests branches and tags. */
 const MAX_NAMED = 8
-/** Such requests name what they want at their start, before what the client has. */
+/** Requests list their `want` lines first, before the `have` lines. */
 const HEAD_BYTES = 4_096
 
-/** Whether the body of a `git-upload-pack` request asks for a pack. Only those have this word, in every protocol version. */
+/** Checks the body of a `git-upload-pack` request. In every protocol version, only pack requests contain `want`. */
 export function asksForPack(body: Uint8Array): boolean {
   return toBuffer(body).includes('want ')
 }
@@ -13,7 +13,7 @@ export function findWantedCommits(body: Uint8Array): string[] {
   return findNamed(body, /want ([0-9a-f]{64}(?=\s)|[0-9a-f]{40})/g)
 }
 
-/** The refs of pull requests that a request looks up, as GitHub, GitLab, Azure DevOps, Bitbucket, Gitea and Gerrit name them. */
+/** The pull request refs that a request looks up, on GitHub, GitLab, Azure DevOps, Bitbucket, Gitea or Gerrit. */
 export function findPullRequestRefs(body: Uint8Array): string[] {
   return findNamed(body, /ref-prefix (refs\/(?:pull|pull-requests|merge-requests|changes\/\d+)\/\d+\/\w+)\n/g)
 }

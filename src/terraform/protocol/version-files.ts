@@ -25,14 +25,14 @@ const MAX_LENGTH = 200
 export interface PinnedProgram {
   readonly program: Program
   readonly line: number
-  /** For `parseProgramVersion`, which rejects what only one version manager understands. */
+  /** For `parseProgramConstraint`, which rejects syntax that only one version manager understands. */
   readonly text: string
 }
 
 /**
- * The paths at which version managers look for the pins of a directory. An earlier one wins.
- * This list and its order are frozen: any change would give some checkout another version. Other files need `--version-file`.
- * @param list gives the names in a subdirectory, if it exists
+ * The paths at which version managers look for the pins of a directory, highest priority first. Never change this list
+ * or its order: some checkout would get another version. Other files need `--version-file`.
+ * @param list returns the names in a subdirectory, if it exists
  */
 export function listVersionFiles(
   { MISE_PROFILE = '', MISE_ENV = MISE_PROFILE }: NodeJS.ProcessEnv,
@@ -50,7 +50,7 @@ export function listVersionFiles(
   ]
 }
 
-/** What the file at this path pins, once for each program; nothing unless it is a version file. Of several versions, the first one counts. */
+/** Returns the first version that the file pins for each program, or nothing if it is not a version file. */
 export function parseVersionFile(path: string, content: string): PinnedProgram[] {
   const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)
   return Object.values(PROGRAMS).flatMap((program) => {
@@ -68,7 +68,10 @@ export function describeInvalidPin(text: string): string {
   return `"${text}" is not an exact version, a series, a range in Terraform's syntax or "latest"`
 }
 
-/** What may be sent to a mirror. The files of mise also hold variables, which may be secrets, so only their pins stay, on the same lines. */
+/**
+ * Prepares a file to be sent to a mirror. Files of mise may hold secret variables, so only their pins are kept, on the
+ * same lines.
+ */
 export function redactVersionFile(path: string, content: string): string {
   if (!isMiseFile(path)) return content
   const lines: string[] = []

@@ -11,21 +11,18 @@ export interface VersionListSource {
 const MAX_PROBLEMS = 20
 const MAX_QUOTED = 80
 
-/** At most 20 problems of a list, and how many more there are: a line in the log has an end. */
+/** Keeps the first 20 problems and a count of the rest, to bound the size of a log entry. */
 export function shortenProblems(problems: readonly string[]): string[] {
   if (problems.length <= MAX_PROBLEMS) return [...problems]
   return [...problems.slice(0, MAX_PROBLEMS), `and ${problems.length - MAX_PROBLEMS} more`]
 }
 
-/** A spelling of the origin as it can stand in the log: escaped, and at most 80 characters of it. */
+/** Escapes an origin's spelling of a version, and truncates it to 80 characters. */
 export function quoteSpelling(text: string): string {
   return JSON.stringify(text.slice(0, MAX_QUOTED))
 }
 
-/**
- * The error for JSON that is no list of versions at all; `reason` says what is missing. The query of the URL is left
- * out.
- */
+/** The error for JSON that is not a version list. `reason` says what is missing. The URL's query is left out. */
 export function notAVersionList(source: VersionListSource, reason: string): MirrorError<'UPSTREAM_INVALID'> {
   const upstreamUrl = redactUrl(source.upstreamUrl)
   return new MirrorError(
@@ -36,8 +33,8 @@ export function notAVersionList(source: VersionListSource, reason: string): Mirr
 }
 
 /**
- * When a version was published, in milliseconds since 1970, from its entry in a list or from its details. The protocols do not
- * define this field, so many registries give none. Go writes the year 1 for a missing date.
+ * The publication time in a version's list entry or details, in milliseconds since 1970. The protocols do not define
+ * this field, so many registries omit it. Go writes the year 1 for a missing date.
  */
 export function readPublishedAt({ published_at, published }: JsonObject): number | undefined {
   const text = published_at ?? published

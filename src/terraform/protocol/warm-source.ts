@@ -8,9 +8,9 @@ import { isRepositoryName } from './repository-address.ts'
 /** A provider or module that is to be warmed, as the API takes it. */
 export interface WarmSource {
   readonly source: string
-  /** Left out, the newest. */
+  /** Defaults to the newest version. */
   readonly version?: string
-  /** Left out, those of the whole request. For providers only. */
+  /** Defaults to the platforms of the whole request. For providers only. */
   readonly platforms?: readonly string[]
 }
 
@@ -20,25 +20,25 @@ export interface WarmSources {
 }
 
 /**
- * Reads the words of a command line: `hashicorp/aws 5.100.0 linux_amd64 hashicorp/google@~> 6.0`. What has no slash belongs
- * to the address before it, unless it names a program.
+ * Parses arguments such as `hashicorp/aws 5.100.0 linux_amd64 hashicorp/google@~> 6.0`. An argument without a slash
+ * belongs to the address before it, unless it names a program.
  * @throws MirrorError `REQUEST_INVALID`
  */
-export function parseWarmWords(words: readonly string[]): WarmSources {
+export function parseWarmWords(args: readonly string[]): WarmSources {
   const texts: string[] = []
-  for (const word of words) {
-    const isRef = isRepositoryName(texts.at(-1) ?? '') && !word.includes('@')
-    const isProgram = !isRef && findProgramNamed(word.replace(/[@\s].*/s, '')) !== undefined
-    if (word.includes('/') || isProgram || texts.length === 0) texts.push(word)
-    else texts.push(`${texts.pop()} ${word}`)
+  for (const arg of args) {
+    const isRef = isRepositoryName(texts.at(-1) ?? '') && !arg.includes('@')
+    const isProgram = !isRef && findProgramNamed(arg.replace(/[@\s].*/s, '')) !== undefined
+    if (arg.includes('/') || isProgram || texts.length === 0) texts.push(arg)
+    else texts.push(`${texts.pop()} ${arg}`)
   }
-  return sortByKind(texts.map(parseWarmSource))
+  return groupByKind(texts.map(parseWarmSource))
 }
 
 /**
- * Reads `hashicorp/aws`, `hashicorp/aws@5.100.0`, `hashicorp/aws 5.100.0 linux_amd64`, `hashicorp/aws@latest` or
- * `hashicorp/aws@~> 5.0`: behind the address stands what Terraform takes as a version.
- * @throws MirrorError `REQUEST_INVALID`; also for what a shell leaves of a constraint without quotes
+ * Parses an address and an optional version in Terraform's syntax: `hashicorp/aws`, `hashicorp/aws@5.100.0`,
+ * `hashicorp/aws 5.100.0 linux_amd64`, `hashicorp/aws@latest` or `hashicorp/aws@~> 5.0`.
+ * @throws MirrorError `REQUEST_INVALID`, also if the shell has truncated an unquoted constraint
  */
 export function parseWarmSource(text: string): WarmSource {
   if (isRepositoryName(text)) return parseGitSource(text)
@@ -56,7 +56,7 @@ export function parseWarmSource(text: string): WarmSource {
     throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
   if (separator === '') return { source }
-  // An unquoted `>` made a file of the rest.
+  // The shell treated an unquoted `>` as a redirection.
   if (!/[\da-z]/i.test(version)) {
     throw invalid(`${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`)
   }
@@ -79,30 +79,33 @@ function parseGitSource(text: string): WarmSource {
   return { source: `${source}${source.includes('?') ? '&' : '?'}ref=${encodeURIComponent(ref)}` }
 }
 
-/** Modules have three parts besides a host, providers two. What is neither goes to the mirror as a provider: it says why. */
-function sortByKind(sources: readonly WarmSource[]): WarmSources {
-  const { provider: providers = [], module: modules = [] } = Object.groupBy(sources, ({ source }) => kindOf(source))
+/**
+ * Without the host, modules have three parts and providers two. An invalid address is sent as a provider, so that the
+ * mirror reports the error.
+ */
+function groupByKind(sources: readonly WarmSource[]): WarmSources {
+  const { provider: providers = [], module: modules = [] } = Object.groupBy(sources, ({ source }) => detectKind(source))
   const wrong = modules.find(({ platforms }) => platforms !== undefined)
   if (wrong !== undefined) throw invalid(`${wrong.source} is a module, and modules have no platforms`)
   return { providers, modules }
 }
 
-function kindOf(source: string): ItemAddress['kind'] {
+function detectKind(source: string): ItemAddress['kind'] {
   if (isRepositoryName(source)) return 'module'
   return attempt(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
 }
 
-/** Sources in a text, one a line: a provider, or `module` and a module. Empty lines and what follows `#` do not count. */
+/** Parses one source per line: a provider, or `module` and a module. Ignores empty lines and `#` comments. */
 export function parseWarmList(text: string, file: string): WarmSources {
   const providers: WarmSource[] = []
   const modules: WarmSource[] = []
   for (const [index, line] of text.split(/\r\n?|\n/).entries()) {
-    const words = line.replace(/(?:^|\s)#.*$/s, '').trim()
-    if (words === '') continue
-    const [, module] = /^module\s+(.*)$/s.exec(words) ?? []
+    const entry = line.replace(/(?:^|\s)#.*$/s, '').trim()
+    if (entry === '') continue
+    const [, module] = /^module\s+(.*)$/s.exec(entry) ?? []
     try {
       const sources =
-        module === undefined ? parseWarmWords([words]) : { providers: [], modules: [parseWarmSource(module)] }
+        module === undefined ? parseWarmWords([entry]) : { providers: [], modules: [parseWarmSource(module)] }
       providers.push(...sources.providers)
       modules.push(...sources.modules)
     } catch (error) {
@@ -112,10 +115,10 @@ export function parseWarmList(text: string, file: string): WarmSources {
   return { providers, modules }
 }
 
-/** The ref of a call that names none. */
+/** The ref of a module call without a `ref`. */
 export const DEFAULT_REF = 'HEAD'
 
-/** The directory of a call, if it can be part of a word in a list. `warm` rejects a whole list for one invalid line. */
+/** Returns the directory if it is safe to write in a list. `warm` rejects a whole list for one invalid line. */
 export function findListableDirectory(directory = ''): string | undefined {
   const isName = (part: string): boolean => /^(?!\.\.?$)[\p{L}\p{M}\p{N}._~+=,()-]+$/u.test(part)
   return directory.length <= 200 && directory.split('/').every(isName) ? directory : undefined

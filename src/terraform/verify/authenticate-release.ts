@@ -13,7 +13,7 @@ export interface AuthenticatedPackage {
   readonly published: PublishedPlatform
   readonly digest: Sha256
   readonly authentication: Authentication
-  /** Further hashes that the origin states; empty if they contradict the digest. */
+  /** Other hashes that the origin declares. Empty if they contradict the digest. */
   readonly statedHashes: readonly PackageHash[]
 }
 
@@ -30,7 +30,7 @@ export interface AbsentPlatform {
   readonly detail?: string
 }
 
-/** A package known only from SHA256SUMS, without a download document. */
+/** A package known only from SHA256SUMS, without download metadata. */
 export interface InferredPackage {
   readonly filename: string
   readonly digest: Sha256
@@ -55,7 +55,7 @@ export interface VerificationNote {
   readonly text: string
 }
 
-/** A release claim after the checks. Each requested platform is in exactly one of the first four lists. */
+/** A release after verification. Each requested platform is in exactly one of the first four lists. */
 export interface AuthenticatedRelease {
   readonly packages: readonly AuthenticatedPackage[]
   readonly refused: readonly RefusedPlatform[]
@@ -67,97 +67,103 @@ export interface AuthenticatedRelease {
   readonly evidence: ReadonlyMap<Sha256, Uint8Array>
   /** At least one package is under the rule `signed-checksums`. */
   readonly signed: boolean
-  /** Some refusal looks like two generations of a release mixed while fetching; worth one more try. */
+  /** A rejection suggests that the release was republished during the fetch, so one retry is worthwhile. */
   readonly mayBeMixed: boolean
   readonly notes: readonly VerificationNote[]
 }
 
-/** A published platform with the checksums that its document leads to, or why there are none. */
-interface Judgement {
+/** A published platform with its accepted checksums, or the error. */
+interface PlatformResult {
   readonly published: PublishedPlatform
   readonly checksums: AcceptedChecksums | MirrorError
-  /** The error stands for checksums that another accepted one contradicts. */
+  /** The checksums were rejected because other accepted checksums contradict them. */
   readonly contradicted?: true
 }
 
 const PLAIN_NAME = /^[^/\\\p{Cc}]{1,255}$/u
 
 /**
- * Decides which packages of a release may be believed. Each platform is judged by the keys that its own document lists;
- * if any evidence of the release is signed, unsigned packages of it are refused. Two accepted SHA256SUMS that
- * contradict each other are both refused.
- *
- * No input or output. What the origin got wrong is part of the result, never thrown.
+ * Decides which packages of a release are trusted. Each platform is verified with the keys in its own download
+ * metadata. If any checksums of the release are signed, its unsigned packages are rejected. Two accepted SHA256SUMS
+ * that contradict each other are both rejected. Does no I/O, and returns the origin's errors instead of throwing.
  */
 export async function authenticateRelease(
-  claim: ReleaseClaim,
+  release: ReleaseClaim,
   rules: VerificationRules,
   now: Date,
 ): Promise<AuthenticatedRelease> {
-  const judged = await judgeAll(claim, rules, now)
-  const judgements = refuseContradictions(refuseUnsignedBesideSigned(judged))
-  const accepted = acceptedChecksums(judgements)
+  const verified = await verifyAllChecksums(release, rules, now)
+  const results = rejectContradictions(rejectUnsignedIfAnySigned(verified))
+  const accepted = acceptedChecksums(results)
   const packages: AuthenticatedPackage[] = []
   const refused: RefusedPlatform[] = []
-  let mayBeMixed: boolean = judgements.some(({ contradicted }) => contradicted)
-  for (const { published, checksums } of judgements) {
+  let mayBeMixed: boolean = results.some(({ contradicted }) => contradicted)
+  for (const { published, checksums } of results) {
     const result = checksums instanceof MirrorError ? checksums : authenticatePlatform(published, checksums)
     if (!(result instanceof MirrorError)) packages.push(result)
     else refused.push({ platform: published.platform, error: result })
-    // A new error means that the document and its SHA256SUMS disagree.
+    // A new error means that the download metadata and its SHA256SUMS disagree.
     mayBeMixed ||= result instanceof MirrorError && (result !== checksums || result.is('SIGNATURE_INVALID'))
   }
   return {
     packages,
     refused,
-    absent: claim.platforms.filter((platform) => platform.kind === 'absent').map(({ kind: _, ...absent }) => absent),
-    unanswered: unansweredPlatforms(claim.platforms, accepted),
+    absent: release.platforms.filter((platform) => platform.kind === 'absent').map(({ kind: _, ...absent }) => absent),
+    unanswered: listUnfetchedPlatforms(release.platforms, accepted),
     filenames: new Map(accepted.filter(hasSums).flatMap(({ entries }) => [...entries])),
     evidence: new Map(accepted.flatMap(({ evidence }) => [...evidence])),
     signed: packages.some(({ authentication }) => authentication.rule === 'signed-checksums'),
     mayBeMixed,
-    notes: [...accepted.flatMap(signerNotes), ...packages.flatMap(droppedClaimNotes)],
+    notes: [...accepted.flatMap(signerNotes), ...packages.flatMap(droppedHashNotes)],
   }
 }
 
-/** One after the other: most platforms share their evidence, which is verified once. */
-async function judgeAll(claim: ReleaseClaim, rules: VerificationRules, now: Date): Promise<Judgement[]> {
-  const judge = new ChecksumsJudge(claim.checksums, rules, now)
-  const judgements: Judgement[] = []
-  for (const published of claim.platforms) {
+/** Sequential, because most platforms share their checksums and signature, which are verified once. */
+async function verifyAllChecksums(
+  release: ReleaseClaim,
+  rules: VerificationRules,
+  now: Date,
+): Promise<PlatformResult[]> {
+  const verifier = new ChecksumsJudge(release.checksums, rules, now)
+  const results: PlatformResult[] = []
+  for (const published of release.platforms) {
     if (published.kind !== 'published') continue
     try {
-      judgements.push({ published, checksums: await judge.accept(published) })
+      results.push({ published, checksums: await verifier.accept(published) })
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      judgements.push({ published, checksums: error })
+      results.push({ published, checksums: error })
     }
   }
-  return judgements
+  return results
 }
 
-/** Else one document without keys, from a broken or a hostile node, would undo the signature of all the others. */
-function refuseUnsignedBesideSigned(judgements: readonly Judgement[]): Judgement[] {
-  const anySigned = acceptedChecksums(judgements).some(isSigned)
-  return judgements.map((judgement) => {
-    const { published, checksums } = judgement
-    if (!anySigned || checksums instanceof MirrorError || isSigned(checksums)) return judgement
+/** Otherwise, one response without keys, from a broken or malicious node, would defeat the other signatures. */
+function rejectUnsignedIfAnySigned(results: readonly PlatformResult[]): PlatformResult[] {
+  const anySigned = acceptedChecksums(results).some(isSigned)
+  return results.map((platformResult) => {
+    const { published, checksums } = platformResult
+    if (!anySigned || checksums instanceof MirrorError || isSigned(checksums)) return platformResult
     const reason = 'other platforms of this version are signed'
-    const who = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
+    const problem = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
     return {
       published,
-      checksums: new MirrorError('SIGNATURE_REQUIRED', `${who}, but ${reason}; ask the publisher to list the keys`, {
-        reason,
-      }),
+      checksums: new MirrorError(
+        'SIGNATURE_REQUIRED',
+        `${problem}, but ${reason}; ask the publisher to list the keys`,
+        {
+          reason,
+        },
+      ),
     }
   })
 }
 
 /** Two digests for one file: we cannot know which SHA256SUMS is right, so neither is used. */
-function refuseContradictions(judgements: readonly Judgement[]): Judgement[] {
+function rejectContradictions(results: readonly PlatformResult[]): PlatformResult[] {
   const seen = new Map<string, { digest: Sha256; checksums: AcceptedChecksums }>()
   const contradicted = new Map<AcceptedChecksums, MirrorError>()
-  for (const checksums of acceptedChecksums(judgements)) {
+  for (const checksums of acceptedChecksums(results)) {
     for (const [filename, digest] of checksums.entries) {
       const known = seen.get(filename)
       if (known === undefined) seen.set(filename, { digest, checksums })
@@ -167,9 +173,10 @@ function refuseContradictions(judgements: readonly Judgement[]): Judgement[] {
       contradicted.set(known.checksums, error).set(checksums, error)
     }
   }
-  return judgements.map((judgement) => {
-    const error = judgement.checksums instanceof MirrorError ? undefined : contradicted.get(judgement.checksums)
-    return error === undefined ? judgement : { ...judgement, checksums: error, contradicted: true }
+  return results.map((platformResult) => {
+    const error =
+      platformResult.checksums instanceof MirrorError ? undefined : contradicted.get(platformResult.checksums)
+    return error === undefined ? platformResult : { ...platformResult, checksums: error, contradicted: true }
   })
 }
 
@@ -177,17 +184,19 @@ function contradiction(
   filename: string,
   statements: readonly { digest: Sha256; checksums: AcceptedChecksums }[],
 ): MirrorError {
-  const said = statements.map(({ digest, checksums }) => `${digest} (${checksums.sumsUrl ?? 'its download metadata'})`)
-  const reason = `the origin gives ${filename} two digests: ${said.join(' and ')}`
+  const descriptions = statements.map(
+    ({ digest, checksums }) => `${digest} (${checksums.sumsUrl ?? 'its download metadata'})`,
+  )
+  const reason = `the origin gives ${filename} two digests: ${descriptions.join(' and ')}`
   return new MirrorError('CHECKSUMS_INVALID', `${reason}; it may be changing, try again`, { reason })
 }
 
-/** Each accepted evidence once. */
-function acceptedChecksums(judgements: readonly Judgement[]): AcceptedChecksums[] {
-  return [...new Set(judgements.map(({ checksums }) => checksums))].filter(isAccepted)
+/** Without duplicates. */
+function acceptedChecksums(results: readonly PlatformResult[]): AcceptedChecksums[] {
+  return [...new Set(results.map(({ checksums }) => checksums))].filter(isAccepted)
 }
 
-/** The file's line is what counts; the document's `shasum` must agree with it. */
+/** The file's line in SHA256SUMS is authoritative, and the metadata's `shasum` must agree with it. */
 function authenticatePlatform(
   published: PublishedPlatform,
   { entries, basis, sumsUrl }: AcceptedChecksums,
@@ -206,23 +215,23 @@ function authenticatePlatform(
   return { published, digest, authentication: { ...basis, digest }, statedHashes: hashesFor(digest, statedHashes) }
 }
 
-/** The unsigned hashes that an origin states, or none if they contradict the verified digest. */
-export function hashesFor(digest: Sha256, stated: readonly PackageHash[]): readonly PackageHash[] {
-  return stated.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest)) ? [] : stated
+/** Returns the origin's unsigned hashes, or none of them if they contradict the verified digest. */
+export function hashesFor(digest: Sha256, declared: readonly PackageHash[]): readonly PackageHash[] {
+  return declared.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest)) ? [] : declared
 }
 
-function unansweredPlatforms(
+function listUnfetchedPlatforms(
   platforms: readonly PlatformClaim[],
   accepted: readonly AcceptedChecksums[],
 ): UnansweredPlatform[] {
-  const unanswered = platforms.filter((platform) => platform.kind === 'failed')
-  return unanswered.map(({ kind: _, ...failed }) => {
+  const unfetched = platforms.filter((platform) => platform.kind === 'failed')
+  return unfetched.map(({ kind: _, ...failed }) => {
     const inferred = inferPackage(failed.platform, accepted)
     return { ...failed, ...(inferred && { inferred }) }
   })
 }
 
-/** A name is taken from SHA256SUMS, so it is looked at for path separators and control characters before use. */
+/** The file name comes from SHA256SUMS, so it is checked for path separators and control characters. */
 function inferPackage(platform: Platform, accepted: readonly AcceptedChecksums[]): InferredPackage | undefined {
   const suffix = `_${formatPlatform(platform)}.zip`
   const found = new Map<string, InferredPackage>()
@@ -247,14 +256,14 @@ function signerNotes({ basis, sumsUrl }: AcceptedChecksums): VerificationNote[] 
   return notes
 }
 
-function droppedClaimNotes({ published, digest, statedHashes }: AuthenticatedPackage): VerificationNote[] {
+function droppedHashNotes({ published, digest, statedHashes }: AuthenticatedPackage): VerificationNote[] {
   const count = published.statedHashes.length - statedHashes.length
   if (count === 0) return []
   const text = `dropped ${count} unsigned hashes of ${published.filename}: their zh: is not the verified ${digest}`
   return [{ level: 'warn', text }]
 }
 
-function isAccepted(checksums: Judgement['checksums']): checksums is AcceptedChecksums {
+function isAccepted(checksums: PlatformResult['checksums']): checksums is AcceptedChecksums {
   return !(checksums instanceof MirrorError)
 }
 

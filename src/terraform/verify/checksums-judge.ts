@@ -7,9 +7,9 @@ import type { ChecksumsClaim, PublishedPlatform } from '../protocol/release-clai
 import { parseSha256Sums, type Sha256Sums } from './sha256sums.ts'
 import { verifySignature } from './signature.ts'
 
-/** What the operator and the past demand of a release. */
+/** The requirements for a release, from the configuration and the provider's history. */
 export interface VerificationRules {
-  /** `required`: a provider without listed keys is refused. `whenListed`: its checksums are enough. */
+  /** `required`: a provider without listed keys is rejected. `whenListed`: its checksums are enough. */
   readonly signatures: 'required' | 'whenListed'
   /** What to do with a signature by a key that has expired since. */
   readonly expiredKeys: 'accept' | 'refuse'
@@ -19,60 +19,63 @@ export interface VerificationRules {
 
 type WithoutDigest<A> = A extends Authentication ? Omit<A, 'digest'> : never
 
-/** Digests of files that may be believed, and on what evidence. Made once for each distinct evidence. */
+/** Trusted file digests, and how they were verified. Created once for each distinct set of verification files. */
 export interface AcceptedChecksums {
   /** Everything about the authentication of a file but its digest. */
   readonly basis: WithoutDigest<Authentication>
   readonly entries: ReadonlyMap<string, Sha256>
-  /** Where the SHA256SUMS is from, redacted; undefined if there is none and the document's own digest counts. */
+  /** The redacted URL of the SHA256SUMS. Undefined if there is none, and the metadata's own digest is used. */
   readonly sumsUrl: string | undefined
-  /** The bytes that prove it. */
+  /** The bytes of the SHA256SUMS and its signature, by digest. */
   readonly evidence: ReadonlyMap<Sha256, Uint8Array>
 }
 
-/** Statuses by which an origin says that it does not have a file. Object stores say 403 for a missing key. */
+/** Statuses that mean that the origin does not have a file. Object stores return 403 for a missing key. */
 const ABSENT_STATUSES: readonly number[] = [403, 404, 410]
 
 /**
- * Decides which checksums of one release may be believed. Each distinct set of SHA256SUMS, signature and keys is parsed
- * and verified once, however many platforms and URLs lead to it.
+ * Decides which checksums of one release are trusted. Each distinct set of SHA256SUMS, signature and keys is parsed and
+ * verified once, however many platforms and URLs lead to it.
  */
 export class ChecksumsJudge {
-  readonly #claims: readonly ChecksumsClaim[]
+  readonly #unverified: readonly ChecksumsClaim[]
   readonly #rules: VerificationRules
   readonly #now: Date
   readonly #sums = new Map<Sha256, Sha256Sums>()
   readonly #accepted = new Map<string, Promise<AcceptedChecksums>>()
 
-  constructor(claims: readonly ChecksumsClaim[], rules: VerificationRules, now: Date) {
-    this.#claims = claims
+  constructor(unverified: readonly ChecksumsClaim[], rules: VerificationRules, now: Date) {
+    this.#unverified = unverified
     this.#rules = rules
     this.#now = now
   }
 
   /**
-   * The checksums to compare the platform's file with, by the keys that its own document lists.
-   *
+   * Returns the checksums for a platform's archive, verified with the keys in its own download metadata.
    * @throws MirrorError `CHECKSUMS_INVALID`, `CHECKSUM_MISSING`, `SIGNATURE_*`, `KEY_UNREADABLE`, and the `UPSTREAM_*`
    *   error of a failed request for SHA256SUMS or the signature
    */
   async accept(published: PublishedPlatform): Promise<AcceptedChecksums> {
-    const checksums = published.checksums === undefined ? undefined : this.#claims[published.checksums]
+    const checksums = published.checksums === undefined ? undefined : this.#unverified[published.checksums]
     if (published.signingKeys.length > 0) return this.#acceptSigned(published, checksums)
     this.#assertUnsignedAllowed(published)
-    return checksums === undefined ? statedChecksum(published) : this.#acceptUnsigned(checksums)
+    return checksums === undefined ? acceptDeclaredChecksum(published) : this.#acceptUnsigned(checksums)
   }
 
   async #acceptSigned(published: PublishedPlatform, checksums: ChecksumsClaim | undefined): Promise<AcceptedChecksums> {
-    if (checksums === undefined) throw noSumsNamed(published)
-    const sums = sumsOf(checksums)
-    const signature = signatureOf(checksums)
+    if (checksums === undefined) throw missingSumsUrlError(published)
+    const sums = requireSums(checksums)
+    const signature = requireSignature(checksums)
     const keys = published.signingKeys.map(({ asciiArmor }) => asciiArmor)
     const identity = [sha256(sums), sha256(signature), JSON.stringify(keys)]
     return this.#once(identity.join(), async () => {
-      // First, so that an error page in place of the file is called that.
+      // Parse first, so that an error page is reported as such, and not as a bad signature.
       const { entries } = this.#parse(sums, checksums)
-      const rules = { now: this.#now, expiredKeys: this.#rules.expiredKeys, upstreamUrl: signatureUrlOf(checksums) }
+      const rules = {
+        now: this.#now,
+        expiredKeys: this.#rules.expiredKeys,
+        upstreamUrl: redactedSignatureUrl(checksums),
+      }
       const signer = await verifySignature(sums, signature, published.signingKeys, rules)
       return {
         basis: { rule: 'signed-checksums', sums: sha256(sums), signature: sha256(signature), signer },
@@ -84,7 +87,7 @@ export class ChecksumsJudge {
   }
 
   async #acceptUnsigned(checksums: ChecksumsClaim): Promise<AcceptedChecksums> {
-    const sums = sumsOf(checksums)
+    const sums = requireSums(checksums)
     const signature = checksums.signature instanceof MirrorError ? undefined : checksums.signature
     const files = signature === undefined ? [sums] : [sums, signature]
     return this.#once(files.map(sha256).join(), async () => ({
@@ -100,17 +103,21 @@ export class ChecksumsJudge {
   }
 
   #assertUnsignedAllowed(published: PublishedPlatform): void {
-    const who = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
+    const problem = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
     if (this.#rules.everSigned) {
       const reason = 'this provider was signed before, so it is not accepted unsigned'
-      throw new MirrorError('SIGNATURE_REQUIRED', `${who}, but ${reason}; ask the publisher why the keys are gone`, {
-        reason,
-      })
+      throw new MirrorError(
+        'SIGNATURE_REQUIRED',
+        `${problem}, but ${reason}; ask the publisher why the keys are gone`,
+        {
+          reason,
+        },
+      )
     }
     if (this.#rules.signatures === 'required') {
       const reason = 'this origin requires signatures'
       const advice = 'to accept its providers by checksum only, set verification.signatures: whenListed for this origin'
-      throw new MirrorError('SIGNATURE_REQUIRED', `${who}, and ${reason}; ${advice}`, { reason })
+      throw new MirrorError('SIGNATURE_REQUIRED', `${problem}, and ${reason}; ${advice}`, { reason })
     }
   }
 
@@ -128,8 +135,8 @@ export class ChecksumsJudge {
   }
 }
 
-/** No key, no SHA256SUMS: the document's own `shasum` is all there is. */
-function statedChecksum({ filename, shasum, documentUrl }: PublishedPlatform): AcceptedChecksums {
+/** Without a key and a SHA256SUMS, only the `shasum` of the download metadata is left. */
+function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlatform): AcceptedChecksums {
   if (shasum !== undefined) {
     const entries = new Map([[filename, shasum]])
     return { basis: { rule: 'stated-checksum' }, entries, sumsUrl: undefined, evidence: new Map() }
@@ -139,7 +146,7 @@ function statedChecksum({ filename, shasum, documentUrl }: PublishedPlatform): A
   throw new MirrorError('CHECKSUM_MISSING', message, { filename, upstreamUrl })
 }
 
-function noSumsNamed({ filename, documentUrl }: PublishedPlatform): MirrorError {
+function missingSumsUrlError({ filename, documentUrl }: PublishedPlatform): MirrorError {
   const upstreamUrl = redactUrl(documentUrl)
   const reason = 'the origin lists signing keys but names no SHA256SUMS'
   const message = `${filename} cannot be verified: ${reason} (${upstreamUrl}); ask the publisher`
@@ -147,9 +154,9 @@ function noSumsNamed({ filename, documentUrl }: PublishedPlatform): MirrorError 
 }
 
 /** @throws MirrorError `CHECKSUMS_INVALID` if the origin does not have it, else the error of the fetch as it is */
-function sumsOf({ sums, sumsUrl }: ChecksumsClaim): Uint8Array {
+function requireSums({ sums, sumsUrl }: ChecksumsClaim): Uint8Array {
   if (!(sums instanceof MirrorError)) return sums
-  const status = absentStatusOf(sums)
+  const status = findAbsentStatus(sums)
   if (status === undefined) throw sums
   const upstreamUrl = redactUrl(sumsUrl)
   const message = `the origin has no SHA256SUMS for this version: checksums ${status} from ${upstreamUrl}; ask the publisher to upload it`
@@ -157,7 +164,7 @@ function sumsOf({ sums, sumsUrl }: ChecksumsClaim): Uint8Array {
 }
 
 /** @throws MirrorError `SIGNATURE_MISSING` if the origin does not have it, else the error of the fetch as it is */
-function signatureOf(checksums: ChecksumsClaim): Uint8Array {
+function requireSignature(checksums: ChecksumsClaim): Uint8Array {
   const { signature, sumsUrl } = checksums
   if (signature === undefined) {
     const upstreamUrl = redactUrl(sumsUrl)
@@ -165,19 +172,19 @@ function signatureOf(checksums: ChecksumsClaim): Uint8Array {
     throw new MirrorError('SIGNATURE_MISSING', message, { upstreamUrl })
   }
   if (!(signature instanceof MirrorError)) return signature
-  const status = absentStatusOf(signature)
+  const status = findAbsentStatus(signature)
   if (status === undefined) throw signature
-  const upstreamUrl = signatureUrlOf(checksums)
+  const upstreamUrl = redactedSignatureUrl(checksums)
   const fields: ErrorFields['SIGNATURE_MISSING'] = upstreamUrl === undefined ? {} : { upstreamUrl }
   const message = `the origin lists signing keys but has no signature: signature ${status} from ${upstreamUrl}; ask the publisher to upload it`
   throw new MirrorError('SIGNATURE_MISSING', message, fields, signature)
 }
 
-function signatureUrlOf({ signatureUrl }: ChecksumsClaim): string | undefined {
+function redactedSignatureUrl({ signatureUrl }: ChecksumsClaim): string | undefined {
   return signatureUrl === undefined ? undefined : redactUrl(signatureUrl)
 }
 
-function absentStatusOf(error: MirrorError): number | undefined {
+function findAbsentStatus(error: MirrorError): number | undefined {
   if (!error.is('UPSTREAM_STATUS')) return undefined
   const { upstreamStatus } = error.fields
   return ABSENT_STATUSES.includes(upstreamStatus) ? upstreamStatus : undefined

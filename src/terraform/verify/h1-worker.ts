@@ -4,11 +4,11 @@ import type { PackageHashes } from './package-h1.ts'
 
 /** For tests and special cases; the defaults fit a server. */
 export interface PackageHasherOptions {
-  /** A job that takes longer loses its worker and has no hashes. Default 5 minutes. */
+  /** After this time, the worker is stopped and the job returns no hashes. Default 5 minutes. */
   readonly jobTimeoutMs?: number
-  /** How long a worker without a job stays. Default 30 seconds. */
+  /** How long an idle worker keeps running. Default 30 seconds. */
   readonly idleMs?: number
-  /** The thread to start; responds to each path with its `PackageHashes`. Default `package-h1-worker`. */
+  /** The thread to start, which responds to each path with an `H1HashResult`. Default `package-h1-worker`. */
   readonly worker?: URL
 }
 
@@ -16,9 +16,9 @@ const MAX_HEAP_MB = 128
 const CLOSED = 'the hasher is closed'
 
 /**
- * Computes `h1:` hashes in one worker thread, one zip at a time: inflating shares the thread pool with all file reads,
- * and more jobs at once would slow the archives being served. The worker starts at the first job, ends when idle, and
- * never keeps the process alive. A worker that crashes or hangs costs the job it had; the next job starts a new one.
+ * Computes `h1:` hashes in one worker thread, one zip at a time. Inflating shares the thread pool with all file reads,
+ * so concurrent jobs would slow down serving archives. The worker starts with the first job, ends when idle, and never
+ * keeps the process alive. If it crashes or hangs, only its current job fails.
  */
 export class PackageHasher implements AsyncDisposable {
   readonly #jobTimeoutMs: number
@@ -36,14 +36,17 @@ export class PackageHasher implements AsyncDisposable {
     this.#entry = options.worker ?? workerEntry()
   }
 
-  /** The `h1:` hashes of the zip at `path`, after all earlier jobs. See `hashPackageZip`. @throws MirrorError `PROGRAM_MISSING` */
+  /**
+   * Hashes the zip at `path` after all earlier jobs. See `hashPackageZip`.
+   * @throws MirrorError `PROGRAM_MISSING`
+   */
   hash(path: string): Promise<PackageHashes> {
     const job = this.#queue.then(() => this.#run(path))
     this.#queue = job.catch(() => undefined)
     return job
   }
 
-  /** Ends the worker. The job at work and all that wait end without hashes. */
+  /** Stops the worker. Running and queued jobs end without hashes. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true
     await this.#end(CLOSED)
@@ -68,7 +71,7 @@ export class PackageHasher implements AsyncDisposable {
     worker.on('message', (outcome: PackageHashes) => isCurrent() && this.#job?.resolve(outcome))
     worker.on('error', (error) => {
       if (!isCurrent()) return
-      // A result without hashes would be recorded for good.
+      // A result without hashes would be recorded permanently.
       const missing = findProgramMissing(error)
       if (missing !== undefined) this.#job?.reject(missing)
       void this.#end(`no h1: the worker crashed: ${error.message}`)

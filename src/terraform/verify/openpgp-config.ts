@@ -1,11 +1,11 @@
 import type { Config } from 'openpgp'
 
-/** The library with the settings under which we judge keys and signatures. */
+/** The library, with the settings for verifying keys and signatures. */
 export interface OpenPgp {
   readonly openpgp: typeof import('openpgp')
   /**
-   * Always passed, and always whole: the methods of a key do not merge a partial configuration with the defaults but
-   * swallow the error that follows, and then call a revoked key good.
+   * Always pass the complete configuration. The methods of a key do not merge a partial one with the defaults. They
+   * swallow the resulting error, and then report a revoked key as valid.
    */
   readonly config: Config
 }
@@ -13,9 +13,9 @@ export interface OpenPgp {
 let loading: Promise<OpenPgp> | undefined
 
 /**
- * Loads OpenPGP.js at first use, since it takes 50 ms. The settings accept what the real clients accept: DSA, RSA from
- * 1024 bits, every curve, SHA-1 over documents (all reported as weak by the caller), and keys whose self-signature was
- * renewed after they signed. MD5 and RIPEMD stay refused.
+ * Loads OpenPGP.js on first use, since that takes 50 ms. The settings accept what the real clients accept: DSA, RSA
+ * from 1024 bits, every curve, SHA-1 over documents, and keys whose self-signature was renewed after they signed. The
+ * caller reports SHA-1 and short keys as weak. MD5 and RIPEMD are rejected.
  */
 export function loadOpenPgp(): Promise<OpenPgp> {
   loading ??= import('openpgp').then((openpgp) => ({ openpgp, config: clientLikeConfig(openpgp) }))
@@ -31,7 +31,7 @@ function clientLikeConfig({ config, enums }: typeof import('openpgp')): Config {
     rejectCurves: new Set(),
     allowMissingKeyFlags: true,
     rejectMessageHashAlgorithms: new Set([enums.hash.md5, enums.hash.ripemd]),
-    // A renewed key has a self-signature younger than its older signatures. We check the times ourselves.
+    // The self-signature of a renewed key is newer than its earlier signatures. We check the times ourselves.
     allowInsecureVerificationWithReformattedKeys: true,
   }
 }

@@ -10,22 +10,22 @@ import { hasHiddenEntries } from './hidden-entries.ts'
 
 export interface ZipLimits {
   readonly maxEntries: number
-  /** Of all names together; they are what is kept in memory. */
+  /** The total for all names, which are kept in memory. */
   readonly maxNameBytes: number
-  /** Of all contents together, unpacked. */
+  /** The total uncompressed size. */
   readonly maxBytes: number
 }
 
 /** Far above every known provider. */
 const DEFAULT_LIMITS: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
 
-/** The `h1:` hashes of a zip; none, and a reason for the log, if they could not be had. */
+/** The `h1:` hashes of a zip. If hashing failed, there are none, and `reason` is for the log. */
 export interface PackageHashes {
   readonly hashes: PackageHash[]
   readonly reason?: string
 }
 
-/** A zip, and the same file for its contents. */
+/** A zip, and a handle for reading its raw contents. */
 interface Package {
   readonly zip: ZipFile
   readonly file: FileHandle
@@ -37,19 +37,21 @@ type Contents = Map<string, { readonly sha256: string; readonly isDirectory: boo
 const READ_BYTES = 512 * 1024
 /** A size for which `malloc` does not go to the kernel each time. */
 const INFLATED_BYTES = 96 * 1024
-/** Some pieces are inflated while earlier ones are hashed. */
+/** Lets the next chunks inflate while earlier ones are hashed. */
 const INFLATE: ZlibOptions & TransformOptions = { chunkSize: INFLATED_BYTES, highWaterMark: 512 * 1024 }
 const STORED = 0
 const DEFLATED = 8
 
 /**
  * The `h1:` hashes of the zip at `path`, as Go's `golang.org/x/mod/sumdb/dirhash` computes them. A zip with directory
- * entries has two: over every entry (what a client compares a network mirror's `h1:` with), listed first, and over the
- * files only (what it writes to the lock file).
+ * entries has two. The first covers every entry, and clients compare it with a network mirror's `h1:`. The second
+ * covers only files, and clients write it to the lock file.
  *
- * Never throws: a zip that we refuse or cannot read has no `h1:` and stays served by its SHA-256. Stricter than the
- * clients on encrypted, duplicate and uncounted entries and on paths that are not clean; as strict on CRC-32, sizes and
- * newlines in names. Memory does not grow with the archive. The work is heavy: call it through `PackageHasher`.
+ * Never throws: a rejected or unreadable zip has no `h1:`, and is still served by its SHA-256. Like clients, this
+ * checks CRC-32, sizes and newlines in names. It also rejects encrypted, duplicate and uncounted entries, and unclean
+ * paths.
+ *
+ * Memory use does not grow with the archive, but CPU time does, so call it through `PackageH1Hasher`.
  */
 export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<PackageHashes> {
   try {
@@ -92,7 +94,7 @@ async function readContents(path: string, limits: ZipLimits): Promise<Contents> 
 
 async function hashEntry(package_: Package, entry: Entry, name: string): Promise<string> {
   if (name.includes('\n')) throw new Error(`newline in the name ${quote(name)}`)
-  // Unpacked it has another name, and the package another h1.
+  // Unpacking would change the name, and with it the h1 of the package.
   if (!isClean(name)) throw new Error(`the path ${quote(name)} is not clean`)
   if (entry.isEncrypted()) throw new Error(`encrypted entry ${quote(name)}`)
   if (name.endsWith('/') && entry.uncompressedSize > 0) throw new Error(`directory with contents ${quote(name)}`)
@@ -102,7 +104,7 @@ async function hashEntry(package_: Package, entry: Entry, name: string): Promise
   let crc = 0
   await readEntry(package_, entry, (chunk) => {
     size += chunk.length
-    // yauzl checks the size of what it inflates itself, and the CRC-32 of nothing; here we inflate.
+    // yauzl checks sizes only when it inflates, and never checks the CRC-32.
     if (size > entry.uncompressedSize) throw new Error(`more contents than stated in ${quote(name)}`)
     crc = crc32(chunk, crc)
     hash.update(chunk)
@@ -122,7 +124,7 @@ async function readEntry(package_: Package, entry: Entry, onChunk: (chunk: Buffe
     return pipeline(raw, createInflateRaw(INFLATE), async (source: AsyncIterable<Buffer>) => {
       for await (const chunk of source) {
         onChunk(chunk)
-        freeAtOnce(chunk)
+        freeChunk(chunk)
       }
     })
   }
@@ -130,28 +132,25 @@ async function readEntry(package_: Package, entry: Entry, onChunk: (chunk: Buffe
 }
 
 /**
- * Gives the memory of a piece that nobody reads any more back now, not with the next garbage collection: the next piece
- * gets the same pages. A third of the time of a new process went into pages that it touched for the first time.
+ * Frees a used chunk without waiting for garbage collection, so that the next chunk reuses its pages. Otherwise, a new
+ * process spends a third of its time touching new pages.
  */
-function freeAtOnce({ buffer, byteOffset, length }: Buffer): void {
-  // The inflater still writes to the rest of memory whose end the piece does not reach; other memory is not its own.
-  const isItsLast = byteOffset + length === INFLATED_BYTES
-  if (buffer instanceof ArrayBuffer && buffer.byteLength === INFLATED_BYTES && isItsLast) buffer.transfer(0)
+function freeChunk({ buffer, byteOffset, length }: Buffer): void {
+  // The inflater writes to its buffer until a chunk reaches the end. A buffer of another size is not the inflater's.
+  const isLastInBuffer = byteOffset + length === INFLATED_BYTES
+  if (buffer instanceof ArrayBuffer && buffer.byteLength === INFLATED_BYTES && isLastInBuffer) buffer.transfer(0)
 }
 
-/**
- * Reads large pieces, which makes the whole a third faster than with yauzl's own stream. Ends early where the file
- * does.
- */
+/** Reads large chunks, which makes hashing a third faster than yauzl's stream. Stops early at the end of the file. */
 async function* readRaw({ zip, file }: Package, entry: Entry): AsyncGenerator<Buffer> {
   const { fileDataStart } = await zip.readLocalFileHeaderPromise(entry, { minimal: true })
   const end = fileDataStart + entry.compressedSize
   for (let position = fileDataStart; position < end; ) {
-    const piece = Buffer.allocUnsafe(Math.min(READ_BYTES, end - position))
-    const { bytesRead } = await file.read(piece, 0, piece.length, position)
+    const chunk = Buffer.allocUnsafe(Math.min(READ_BYTES, end - position))
+    const { bytesRead } = await file.read(chunk, 0, chunk.length, position)
     if (bytesRead === 0) return
     position += bytesRead
-    yield piece.subarray(0, bytesRead)
+    yield chunk.subarray(0, bytesRead)
   }
 }
 

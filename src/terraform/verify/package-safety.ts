@@ -6,7 +6,7 @@ import { hasHiddenEntries } from './hidden-entries.ts'
 const MAX_ENTRIES = 100_000
 const MAX_NAME_BYTES = 16_000_000
 const MAX_UNPACKED_BYTES = 16_000_000_000
-/** Programs shrink to a fifth. Up to a billion bytes fill no disk, however small they were packed. */
+/** Executables compress to about a fifth. Up to 1 GB cannot fill a disk, whatever the ratio. */
 const MAX_RATIO = 100
 const HARMLESS_BYTES = 1_000_000_000
 
@@ -16,12 +16,11 @@ const REGULAR = 0o100000
 const DIRECTORY = 0o040000
 
 /**
- * Why the zip at `path` must not reach a client on the strength of a checksum alone: it is not a zip, or unpacking it could write
- * outside its directory, make links, overwrite itself or fill a disk. Undefined if nothing speaks against it. Reads the
- * central directory only, as the clients do, whatever the size of the archive. Throws the system errors of a disk that
- * cannot be read, and nothing for a bad zip.
- *
- * Signed archives are not examined: their publisher is responsible for them, and clients check them again.
+ * Returns the reason if the file at `path` is unsafe to serve with only a checksum: it is not a zip, or unpacking it
+ * could write outside its directory, create links, overwrite its own files or fill a disk. Reads only the central
+ * directory, as clients do. Signed archives are not examined: their publisher is responsible for them, and clients
+ * verify them again.
+ * @throws system errors from the disk, but nothing for a bad zip
  */
 export async function findUnsafety(path: string): Promise<string | undefined> {
   try {

@@ -6,8 +6,8 @@ import { MAKER_KEYS } from './maker-keys.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
 /**
- * The keys that must have signed a program: those in `file`, or else the maker's. The result has nothing else of the file, so it
- * may be published. `setting` names the file in messages.
+ * The keys that must have signed a program: those in `file`, or else the vendor's. The result contains only public
+ * keys, so it may be published. `setting` names the file in messages.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readProgramKeys(
@@ -26,14 +26,14 @@ export async function readProgramKeys(
 }
 
 /**
- * Replaces what a claim about a program may not decide for itself. That is the keys, and also the file names: a maker signs many
+ * Overrides the keys and file names in a program's release metadata. The names matter because a vendor signs many
  * versions and products with one key.
  */
-export function bindClaim(claim: ReleaseClaim, program: Program, version: string, keys: SigningKey): ReleaseClaim {
-  const platforms = claim.platforms.map((each) =>
+export function bindClaim(release: ReleaseClaim, program: Program, version: string, keys: SigningKey): ReleaseClaim {
+  const platforms = release.platforms.map((each) =>
     each.kind === 'published'
       ? { ...each, signingKeys: [keys], filename: archiveName(program, version, each.platform) }
       : each,
   )
-  return { ...claim, platforms }
+  return { ...release, platforms }
 }

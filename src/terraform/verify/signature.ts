@@ -22,12 +22,9 @@ const CLOCK_TOLERANCE_MS = 86_400_000
 const WEAK_BITS = 2048
 
 /**
- * Verifies a binary detached OpenPGP signature (RFC 9580, section 5.2) over `data` against the keys that the origin
- * lists. Any key may have made any of the signatures. Keys and sub-keys are judged at the time of signing, with one
- * exception: a revoked one is refused whenever it signed, as the real clients do.
- *
- * A key that cannot be read does no harm if another one made the signature.
- *
+ * Verifies a binary detached OpenPGP signature (RFC 9580, section 5.2) over `data` against the origin's keys. Any key
+ * may have made any of the signatures. Keys and subkeys are validated as of the time of signing. As in the real
+ * clients, a revoked key is always rejected. An unreadable key is ignored if another key made the signature.
  * @throws MirrorError `SIGNATURE_INVALID`; `KEY_UNREADABLE` if no readable key has the signature's key id and some
  *   listed key could not be read
  */
@@ -50,7 +47,7 @@ export async function verifySignature(
       try {
         await assertMadeBy(data, packet, key)
         const signer = await checkSigner({ packet, key, issuer }, rules)
-        // The same key may be listed again, renewed: look on before reporting an expired one.
+        // A renewed copy of the same key may follow, so keep looking before reporting an expired key.
         if (!signer.keyExpired) return signer
         expired ??= signer
       } catch (error) {
@@ -67,8 +64,8 @@ export async function verifySignature(
 
 async function readSignature(bytes: Uint8Array, rules: SignatureRules): Promise<SignaturePacket[]> {
   const { openpgp, config } = await loadOpenPgp()
-  const refusal = refusalOfForm(bytes)
-  if (refusal !== undefined) throw invalid([refusal], rules)
+  const problem = findFormatProblem(bytes)
+  if (problem !== undefined) throw invalid([problem], rules)
   try {
     const { packets } = await openpgp.readSignature({ binarySignature: bytes, config })
     // Packets of an unsupported version come as another class, without an issuer.
@@ -80,7 +77,7 @@ async function readSignature(bytes: Uint8Array, rules: SignatureRules): Promise<
   throw invalid(['the file contains no signature of a supported version'], rules)
 }
 
-function refusalOfForm(bytes: Uint8Array): string | undefined {
+function findFormatProblem(bytes: Uint8Array): string | undefined {
   const [first = 0] = bytes
   if (bytes.length > MAX_SIGNATURE_BYTES) return `a signature larger than ${MAX_SIGNATURE_BYTES} bytes`
   if (first >= 0x80) return undefined
@@ -129,9 +126,8 @@ async function assertMadeBy(binary: Uint8Array, packet: SignaturePacket, key: Ke
 
 /**
  * `verified` rejects unless the key made this signature. For a stream, it settles only if `data` is read to its end.
- *
- * One packet and one key at a time: the library looks only at the first listed key with a matching id, which may be an
- * old copy of the right one. No date: else a renewed key fails for all that it signed before its renewal.
+ * Takes one packet and one key, because the library tries only the first key with a matching id, which may be an old
+ * copy. Passes no date, because a renewed key would then fail for everything that it signed before its renewal.
  */
 export async function startVerifying(
   binary: Uint8Array | ReadableStream<Uint8Array>,
@@ -154,7 +150,7 @@ export async function startVerifying(
   return { verified: result.verified, data: data as unknown }
 }
 
-/** When the primary key or the sub-key ends, whichever is first, in milliseconds; may be Infinity. */
+/** The earlier expiration of the primary key and the subkey, in milliseconds. May be Infinity. */
 export async function expiryOf(key: Key, issuer: Key | Subkey): Promise<number> {
   const { openpgp, config } = await loadOpenPgp()
   const ends = [await key.getExpirationTime(undefined, config)]

@@ -43,7 +43,7 @@ export async function readSigningKeys(entries: readonly SigningKey[]): Promise<S
 function readEntry(text: string): Promise<Key[]>[] {
   const blocks = armoredBlocks(text.replace(/\r\n?/g, '\n').replace(/^[\u00a0 \t]+$/gm, ''))
   if (blocks.length > 0) return blocks.map((block) => readArmored(block))
-  return [isBinaryKey(text) ? readBinary(Buffer.from(text, 'latin1')) : refuse('no armored public key block')]
+  return [isBinaryKey(text) ? readBinary(Buffer.from(text, 'latin1')) : reject('no armored public key block')]
 }
 
 async function readArmored(armoredKeys: string): Promise<Key[]> {
@@ -56,15 +56,15 @@ async function readBinary(binaryKeys: Uint8Array): Promise<Key[]> {
   return openpgp.readKeys({ binaryKeys, config })
 }
 
-async function refuse(reason: string): Promise<never> {
+async function reject(reason: string): Promise<never> {
   throw new Error(reason)
 }
 
-/** By splitting, not by one pattern: a text of many BEGIN lines and no END must not take quadratic time. */
+/** Avoids a regular expression, which would take quadratic time on many BEGIN lines without an END. */
 function armoredBlocks(text: string): string[] {
-  const pieces = text.split(END).slice(0, -1)
-  const starts = pieces.map((piece) => piece.lastIndexOf(BEGIN))
-  const blocks = pieces.map((piece, i) => `${piece.slice(starts[i])}${END}`)
+  const parts = text.split(END).slice(0, -1)
+  const starts = parts.map((part) => part.lastIndexOf(BEGIN))
+  const blocks = parts.map((part, i) => `${part.slice(starts[i])}${END}`)
   return blocks.filter((_, i) => starts[i] !== -1).slice(0, MAX_KEYS)
 }
 

@@ -10,44 +10,44 @@ export interface KnownPackage {
   readonly h1: readonly PackageHash[] | undefined
 }
 
-/** What the `packages` object of a download document is compared with. */
+/** The verified data that the `packages` field of download metadata is compared with. */
 export interface PackagesTrial {
-  /** The platform that the document is for, as `OS_ARCH`. */
+  /** The platform of the download metadata, as `OS_ARCH`. */
   readonly platform: string
   /** By `OS_ARCH`. */
   readonly known: ReadonlyMap<string, KnownPackage>
   /** The digest of every file that the accepted SHA256SUMS name. */
   readonly files: ReadonlySet<Sha256>
-  /** Whether claims that nothing contradicts may pass, or only what is proven. */
+  /** Whether to forward values that are neither verified nor contradicted. */
   readonly unproven: 'pass' | 'refuse'
 }
 
 /**
- * Why OpenTofu's `packages` object must not be passed on, or undefined if it may. Clients write all of it into their
- * lock files, and refuse a document in which it is not whole: so it passes whole or not at all. It must speak of the
- * document's own platform, in a form that clients read, and nothing in it may contradict what is known.
+ * Returns the reason if OpenTofu's `packages` field must not be forwarded. It is forwarded whole or not at all, because
+ * clients write all of it into lock files and reject an incomplete field. It must include the requested platform, have
+ * a form that clients read, and agree with the verified data.
  */
-export function findFault(packages: JsonValue, trial: PackagesTrial): string | undefined {
+export function findFault(packages: JsonValue, context: PackagesTrial): string | undefined {
   if (!isJsonObject(packages)) return 'it is not an object'
-  if (!Object.hasOwn(packages, trial.platform)) return `it lacks ${trial.platform}`
+  if (!Object.hasOwn(packages, context.platform)) return `it lacks ${context.platform}`
   for (const [platform, entry] of Object.entries(packages)) {
-    const fault = isJsonObject(entry) ? findEntryFault(entry, platform, trial) : 'not an object'
-    if (fault !== undefined) return `${platform.slice(0, 80)}: ${fault}`
+    const problem = isJsonObject(entry) ? findEntryProblem(entry, platform, context) : 'not an object'
+    if (problem !== undefined) return `${platform.slice(0, 80)}: ${problem}`
   }
   return undefined
 }
 
-function findEntryFault(entry: JsonObject, platform: string, trial: PackagesTrial): string | undefined {
+function findEntryProblem(entry: JsonObject, platform: string, context: PackagesTrial): string | undefined {
   const { hashes, package_size: size } = entry
-  const known = trial.known.get(platform)
+  const known = context.known.get(platform)
   if (!Array.isArray(hashes) || !hashes.every((hash) => typeof hash === 'string'))
     return 'its hashes are not a list of strings'
   if (typeof size !== 'number' || !Number.isSafeInteger(size) || size <= 0) return 'it has no size'
   if (known?.size !== undefined && known.size !== size) return `its size is ${size}, but the archive has ${known.size}`
   if (known !== undefined && !hashes.includes(zipHash(known.digest))) return `it lacks ${zipHash(known.digest)}`
-  const wrong = hashes.find((hash) => isContradicted(hash, known, trial.files))
+  const wrong = hashes.find((hash) => isContradicted(hash, known, context.files))
   if (wrong !== undefined) return `${wrong.slice(0, 80)} is not what is published`
-  if (trial.unproven === 'refuse' && !isProven(hashes, known)) return 'not all of it can be verified'
+  if (context.unproven === 'refuse' && !isProven(hashes, known)) return 'not all of it can be verified'
   return undefined
 }
 

@@ -8,9 +8,9 @@ import { type Candidate, startVerifying } from './signature.ts'
  * promises.
  */
 
-/** Signs the pieces that it is given. If it is never finished, nothing needs to be closed. */
+/** Signs data chunk by chunk. An unfinished signer needs no cleanup. */
 export interface StreamSigner {
-  update(piece: Uint8Array): Promise<void>
+  update(chunk: Uint8Array): Promise<void>
   /** The armored signature. */
   finish(): Promise<string>
 }
@@ -26,7 +26,7 @@ export async function startSigning(key: PrivateKey, keyId: KeyID): Promise<Strea
   discard(message.getLiteralData())
   const writer = writable.getWriter()
   return {
-    update: (piece) => writer.write(piece),
+    update: (chunk) => writer.write(chunk),
     async finish() {
       await writer.close()
       // For a streamed message, this is a stream too.
@@ -51,10 +51,10 @@ export async function findMismatch(data: AsyncIterable<Uint8Array>, { packet, ke
   )
   discard(verifying.data)
   const writer = writable.getWriter()
-  for await (const piece of data) {
-    // Once the library has stopped hashing, it would queue every further piece.
+  for await (const chunk of data) {
+    // Once the library has stopped hashing, it would queue every further chunk.
     if (hasFailed) break
-    await writer.write(piece)
+    await writer.write(chunk)
   }
   await writer.close()
   return await result

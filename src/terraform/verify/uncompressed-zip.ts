@@ -32,8 +32,8 @@ interface Member {
 }
 
 /**
- * Lays out the copy of a zip for which `hashPackageZip` returned only `h1`, so its sizes and checksums are right. Reads only
- * headers. Undefined if the copy would be too large, or if nothing is compressed.
+ * Plans the copy from the zip's headers alone. `hashPackageZip` must have returned only `h1` for the zip, which proves
+ * its sizes and checksums. Returns undefined if the copy would be too large, or if nothing is compressed.
  */
 export async function planUncompressedZip(path: string, h1: PackageHash): Promise<UncompressedZip | undefined> {
   const zip = await openPromise(path, { decodeStrings: false, autoClose: false })
@@ -73,17 +73,20 @@ async function* unpack(members: readonly Member[], read: ReadRange): AsyncGenera
     const hash = createHash('sha256')
     const raw = read(start, end)
     // The loop gets the pipeline's errors.
-    const pieces = isStored ? raw : pipeline(raw, createInflateRaw({ chunkSize: INFLATED_BYTES }), () => undefined)
-    for await (const piece of pieces) {
-      hash.update(piece)
-      yield piece
+    const chunks = isStored ? raw : pipeline(raw, createInflateRaw({ chunkSize: INFLATED_BYTES }), () => undefined)
+    for await (const chunk of chunks) {
+      hash.update(chunk)
+      yield chunk
     }
     contents.set(name, { sha256: hash.digest('hex') })
   }
   return hash1([...contents.keys()], contents)
 }
 
-/** The local header and the directory record (APPNOTE 4.3.7 and 4.3.12). yazl would normalize names and attributes, and use the time zone. */
+/**
+ * The local header and the directory record (APPNOTE 4.3.7 and 4.3.12). yazl is not used, because it normalizes names
+ * and attributes and depends on the time zone.
+ */
 function formatHeaders(entry: Entry, offset: number): { header: Buffer; record: Buffer } {
   const { fileNameRaw: name, uncompressedSize: size } = entry
   const common = [

@@ -1,21 +1,22 @@
 import type { HashCase, ProtocolCase } from './recorded-cases.ts'
 import type { Stage } from './stage.ts'
 
-/** What one recorded case means for us. */
+/** What one recorded case requires of the mirror. */
 export interface CaseRow<Recorded> {
   /** Its name in the recording. */
   readonly name: string
-  /** What the recording says that came of it: the client installs, or fails. */
+  /** The recorded outcome. */
   readonly client: 'installs' | 'fails'
   /**
-   * `ours`: we answer in this form. `avoided`: none of our answers has this form, or what it does to a client.
-   * `client`: only the client decides, whatever the mirror answers; the check shows that our part is right.
+   * `ours`: the mirror responds in this form.
+   * `avoided`: no response of the mirror has this form, or its effect on a client.
+   * `client`: the outcome depends only on the client, and the check shows that the mirror's part is correct.
    */
   readonly stance: 'ours' | 'avoided' | 'client'
-  /** The property of our answers that the check looks at. */
-  readonly promise: string
-  /** Provokes it at the origin, and looks at what a client gets from the mirror. */
-  readonly check: (stage: Stage, recorded: Recorded) => Promise<unknown>
+  /** The property of the mirror's responses that is checked. Used in the test title. */
+  readonly guarantee: string
+  /** Reproduces the case at the origin, and checks what a client gets from the mirror. */
+  readonly check: (setup: Stage, recorded: Recorded) => Promise<unknown>
 }
 
 export type HashRow = CaseRow<HashCase>

@@ -3,40 +3,39 @@ import type { HashRow } from './case.ts'
 import { type HashCase, readRecordedCases } from './recorded-cases.ts'
 import { PLATFORM, recordedZip, type Stage, zipHash } from './stage.ts'
 
-/*
- * The cases about `hashes`. The origin publishes the very zips that the cases were recorded with.
- */
+/** The origin publishes the same zips that the cases were recorded with. */
 
-/** Cases about the hashes that a document states. */
+/** Cases about `hashes` in `VERSION.json`. */
 export const HASH_ROWS: readonly HashRow[] = [
   {
     name: 'nohashes',
     client: 'installs',
     stance: 'avoided',
-    promise: 'an origin that states no hashes does not make us leave them out: no client installs unauthenticated',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, undefined),
+    guarantee: 'VERSION.json has hashes even if the origin declares none',
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, undefined),
   },
   {
     name: 'emptyhashes',
     client: 'installs',
     stance: 'avoided',
-    promise: 'an empty list of the origin does not become one of ours',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, []),
+    guarantee: 'VERSION.json has hashes even if the origin declares an empty list',
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, []),
   },
   {
     name: 'h1',
     client: 'installs',
     stance: 'avoided',
-    promise: 'an h1 of the origin never stands alone: the zh of the signed sums is before it',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes, recorded.mirror_hashes ?? []),
+    guarantee: "the origin's h1 hash is listed after the zh hash from the signed checksums",
+    check: (setup, recorded) =>
+      expectCorrectHashes(setup, recorded, recorded.mirror_hashes, recorded.mirror_hashes ?? []),
   },
   {
     name: 'zh',
     client: 'installs',
     stance: 'ours',
-    promise: 'the recorded zh is what we list before we have the archive, and the first of what we list afterwards',
-    check: async (stage, recorded) => {
-      const listed = await expectTrueHashes(stage, recorded, undefined)
+    guarantee: 'only the zh hash is listed before the archive is cached, and it stays first afterward',
+    check: async (setup, recorded) => {
+      const listed = await expectCorrectHashes(setup, recorded, undefined)
       expect(listed.before).toEqual(recorded.mirror_hashes)
     },
   },
@@ -44,9 +43,9 @@ export const HASH_ROWS: readonly HashRow[] = [
     name: 'both',
     client: 'installs',
     stance: 'ours',
-    promise: 'both are listed once the archive is cached, equal to the recorded ones, zh first',
-    check: async (stage, recorded) => {
-      const listed = await expectTrueHashes(stage, recorded, undefined)
+    guarantee: 'the zh and h1 hashes are both listed once the archive is cached, zh first',
+    check: async (setup, recorded) => {
+      const listed = await expectCorrectHashes(setup, recorded, undefined)
       expect(listed.after.toSorted()).toEqual(recorded.mirror_hashes?.toSorted())
     },
   },
@@ -54,58 +53,59 @@ export const HASH_ROWS: readonly HashRow[] = [
     name: 'badh1',
     client: 'fails',
     stance: 'avoided',
-    promise: 'a wrong h1 of the origin stands behind the true zh, and is dropped once we have the archive',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes, recorded.mirror_hashes ?? []),
+    guarantee: 'a wrong h1 hash from the origin follows the zh hash, and is dropped once the archive is cached',
+    check: (setup, recorded) =>
+      expectCorrectHashes(setup, recorded, recorded.mirror_hashes, recorded.mirror_hashes ?? []),
   },
   {
     name: 'badh1_goodzh',
     client: 'installs',
     stance: 'avoided',
-    promise: 'a wrong h1 that comes with the true zh is dropped once we have the archive',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes, h1Of(recorded)),
+    guarantee: 'a wrong h1 hash that comes with the correct zh hash is dropped once the archive is cached',
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, recorded.mirror_hashes, h1Of(recorded)),
   },
   {
     name: 'goodh1_badzh',
     client: 'installs',
     stance: 'avoided',
-    promise: 'claims that contradict the signed sums are dropped, all of them',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes),
+    guarantee: "all of the origin's unsigned hashes are dropped if one contradicts the signed checksums",
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, recorded.mirror_hashes),
   },
   {
     name: 'unknownscheme',
     client: 'fails',
     stance: 'avoided',
-    promise: 'hashes of schemes that clients do not know are not passed on',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes),
+    guarantee: 'hashes with an unknown scheme are not forwarded',
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, recorded.mirror_hashes),
   },
   {
     name: 'noscheme',
     client: 'fails',
     stance: 'avoided',
-    promise: 'hashes without a scheme are not passed on',
-    check: (stage, recorded) => expectTrueHashes(stage, recorded, recorded.mirror_hashes),
+    guarantee: 'hashes without a scheme are not forwarded',
+    check: (setup, recorded) => expectCorrectHashes(setup, recorded, recorded.mirror_hashes),
   },
   {
     name: 'withdir_files',
     client: 'fails',
     stance: 'avoided',
-    promise: 'the h1 over files alone, which this client does not compute, never stands alone',
+    guarantee: 'for a zip with directories, the files-only h1 hash is never the only hash',
     check: expectBothContentHashes,
   },
   {
     name: 'withdir_all',
     client: 'installs',
     stance: 'ours',
-    promise: 'the h1 over all entries, which this client compares, is listed',
+    guarantee: 'for a zip with directories, the h1 hash over all entries is listed',
     check: expectBothContentHashes,
   },
   {
     name: 'withdir_both',
     client: 'installs',
     stance: 'ours',
-    promise: 'a zip with folders has both its h1 listed, and nothing else besides its zh',
-    check: async (stage, recorded) => {
-      const listed = await expectBothContentHashes(stage, recorded)
+    guarantee: 'a zip with directories is listed with exactly its zh hash and both h1 hashes',
+    check: async (setup, recorded) => {
+      const listed = await expectBothContentHashes(setup, recorded)
       expect(listed.slice(1).toSorted()).toEqual(recorded.mirror_hashes?.toSorted())
     },
   },
@@ -113,9 +113,9 @@ export const HASH_ROWS: readonly HashRow[] = [
     name: 'withdir_zh',
     client: 'installs',
     stance: 'ours',
-    promise: 'the recorded zh of a zip with folders is what we list before we cache it',
-    check: async (stage, recorded) => {
-      const { before } = await expectTrueHashes(stage, recorded, undefined)
+    guarantee: 'a zip with directories is listed with only its zh hash before it is cached',
+    check: async (setup, recorded) => {
+      const { before } = await expectCorrectHashes(setup, recorded, undefined)
       expect(before).toEqual(recorded.mirror_hashes)
     },
   },
@@ -123,38 +123,37 @@ export const HASH_ROWS: readonly HashRow[] = [
     name: 'withdir_lockfiles_nohash',
     client: 'fails',
     stance: 'client',
-    promise:
-      'a lock file with the h1 over files fails with every mirror: our bytes are those of the origin, and it is listed',
-    check: expectLockIsTrueOfOurBytes,
+    guarantee: "the served zip matches a lock file's files-only h1 hash, although the client rejects it",
+    check: expectLockedHashListed,
   },
   {
     name: 'withdir_lockfiles_zh',
     client: 'fails',
     stance: 'client',
-    promise: 'a true zh does not help against that lock file: still our bytes are those of the origin',
-    check: expectLockIsTrueOfOurBytes,
+    guarantee: 'the served zip matches a files-only h1 hash that the client rejects despite a correct zh',
+    check: expectLockedHashListed,
   },
   {
     name: 'withdir_lockzh',
     client: 'installs',
     stance: 'ours',
-    promise: 'a lock file with the zh of the origin matches the bytes that we serve',
-    check: expectLockIsTrueOfOurBytes,
+    guarantee: "the served zip matches a lock file with the origin's zh hash",
+    check: expectLockedHashListed,
   },
   {
     name: 'withdir_lockall',
     client: 'installs',
     stance: 'ours',
-    promise: 'a lock file with the h1 over all entries matches the bytes that we serve',
-    check: expectLockIsTrueOfOurBytes,
+    guarantee: 'the served zip matches a lock file with the h1 hash over all entries',
+    check: expectLockedHashListed,
   },
   {
     name: 'order',
     client: 'installs',
     stance: 'ours',
-    promise: 'the h1 of names that sort and spell oddly is the recorded one',
-    check: async (stage, recorded) => {
-      const { after } = await expectTrueHashes(stage, recorded, undefined)
+    guarantee: 'the h1 hash of a zip with unusual file names matches the recorded hash',
+    check: async (setup, recorded) => {
+      const { after } = await expectCorrectHashes(setup, recorded, undefined)
       expect(after.slice(1)).toEqual(recorded.mirror_hashes)
     },
   },
@@ -163,63 +162,65 @@ export const HASH_ROWS: readonly HashRow[] = [
 interface ListedHashes {
   /** Before the mirror has cached the archive. */
   readonly before: readonly string[]
-  /** When it does, and has hashed it. */
+  /** After the mirror has cached and hashed the archive. */
   readonly after: readonly string[]
 }
 
 /**
- * Publishes the zip of the case with `claims` as OpenTofu's unsigned hashes. What is listed is the zh of the bytes and
- * the `believed` claims, then the zh and the h1 that the bytes have.
+ * Publishes the zip of the case with `declared` as OpenTofu's unsigned hashes. The mirror must list the zh and
+ * `forwarded` before the download, and the zh and the computed h1 afterward.
  */
-async function expectTrueHashes(
-  stage: Stage,
+async function expectCorrectHashes(
+  setup: Stage,
   recorded: HashCase,
-  claims: readonly string[] | null | undefined,
-  believed: readonly string[] = [],
+  declared: readonly string[] | null | undefined,
+  forwarded: readonly string[] = [],
 ): Promise<ListedHashes> {
   const provider = `hashes/${recorded.case}`
-  const release = await stage.publish({
+  const release = await setup.publish({
     provider,
     platforms: [PLATFORM],
     archive: () => recordedZip(recorded.archive),
     document: (document) => ({
       ...document,
-      ...(claims === undefined ? {} : { packages: { [PLATFORM]: { hashes: claims } } }),
+      ...(declared === undefined ? {} : { packages: { [PLATFORM]: { hashes: declared } } }),
     }),
   })
   const published = await release.package(PLATFORM).bytes()
-  const before = await listedHashes(stage, provider)
-  expect(before).toEqual([zipHash(published), ...believed])
-  expect((await stage.install(provider)).body.equals(published)).toBe(true)
+  const before = await listedHashes(setup, provider)
+  expect(before).toEqual([zipHash(published), ...forwarded])
+  expect((await setup.install(provider)).body.equals(published)).toBe(true)
   const after = [zipHash(published), ...contentHashes(recorded.archive)]
-  await expect.poll(() => listedHashes(stage, provider)).toEqual(after)
+  await expect.poll(() => listedHashes(setup, provider)).toEqual(after)
   return { before, after }
 }
 
-/** The h1 of each zip, from the cases that state nothing else: over all entries, then over files where that differs. */
+/** The h1 hashes of a zip, from the cases that list only h1: over all entries, then over files if that differs. */
 function contentHashes(archive: string): string[] {
-  const stating = ['h1', 'order', 'withdir_all', 'withdir_files']
-  const cases = readRecordedCases().hashCases.filter((each) => each.archive === archive && stating.includes(each.case))
+  const h1OnlyCases = ['h1', 'order', 'withdir_all', 'withdir_files']
+  const cases = readRecordedCases().hashCases.filter(
+    (each) => each.archive === archive && h1OnlyCases.includes(each.case),
+  )
   const inOrder = cases.toSorted((a, b) => (a.case < b.case ? -1 : 1))
   return inOrder.flatMap(({ mirror_hashes }) => mirror_hashes ?? [])
 }
 
-async function expectBothContentHashes(stage: Stage, recorded: HashCase): Promise<readonly string[]> {
-  const { before, after } = await expectTrueHashes(stage, recorded, undefined)
+async function expectBothContentHashes(setup: Stage, recorded: HashCase): Promise<readonly string[]> {
+  const { before, after } = await expectCorrectHashes(setup, recorded, undefined)
   expect(before).toHaveLength(1)
   expect(after).toHaveLength(3)
   expect(after).toEqual(expect.arrayContaining([...(recorded.mirror_hashes ?? [])]))
   return after
 }
 
-async function expectLockIsTrueOfOurBytes(stage: Stage, recorded: HashCase): Promise<void> {
-  const { after } = await expectTrueHashes(stage, recorded, undefined)
+async function expectLockedHashListed(setup: Stage, recorded: HashCase): Promise<void> {
+  const { after } = await expectCorrectHashes(setup, recorded, undefined)
   expect(recorded.preexisting_lock_hashes).toHaveLength(1)
   expect(after).toEqual(expect.arrayContaining([...recorded.preexisting_lock_hashes]))
 }
 
-async function listedHashes(stage: Stage, provider: string): Promise<readonly string[]> {
-  return (await stage.packages(provider))[PLATFORM]?.hashes ?? []
+async function listedHashes(setup: Stage, provider: string): Promise<readonly string[]> {
+  return (await setup.packages(provider))[PLATFORM]?.hashes ?? []
 }
 
 function h1Of({ mirror_hashes }: HashCase): string[] {

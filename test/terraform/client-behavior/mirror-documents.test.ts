@@ -10,16 +10,19 @@ function entry(changes: Record<string, unknown>): unknown {
   return { archives: { linux_amd64: { url, hashes: [ZH], ...changes } } }
 }
 
-function answer(body: Buffer | string, headers: Record<string, string> = {}, status = 200): Answer {
+function response(body: Buffer | string, headers: Record<string, string> = {}, status = 200): Answer {
   const bytes = Buffer.from(body)
   const whole = { 'content-type': 'application/json', 'content-length': String(bytes.length), ...headers }
   return { status, headers: whole, body: bytes, json: () => JSON.parse(bytes.toString()) }
 }
 
-describe('the schema of index.json', () => {
-  it.each([{}, { '1.0.0': {}, '1.0.0+b.1': {}, '1.0.0-rc.1': {}, '0.0.1-0a.-': {} }])('takes %j', (versions) => {
-    expect(IndexDocument.safeParse({ versions }).success).toBe(true)
-  })
+describe('the strict test schema for index.json', () => {
+  it.each([{}, { '1.0.0': {}, '1.0.0+b.1': {}, '1.0.0-rc.1': {}, '0.0.1-0a.-': {} }])(
+    'accepts an index.json with the versions %j',
+    (versions) => {
+      expect(IndexDocument.safeParse({ versions }).success).toBe(true)
+    },
+  )
 
   it.each([
     null,
@@ -35,20 +38,20 @@ describe('the schema of index.json', () => {
     { '1.0.0': 'x' },
     { '1.0.0': [] },
     { '1.0.0': { protocols: [] } },
-  ])('refuses versions %j', (versions) => {
+  ])('rejects an index.json with the versions %j', (versions) => {
     expect(IndexDocument.safeParse({ versions }).success).toBe(false)
   })
 
-  it('refuses other keys and a document without versions', () => {
+  it('rejects an index.json with unknown keys or without versions', () => {
     for (const document of [{}, { versions: {}, id: 'x' }, { Versions: {} }, [], null]) {
       expect(IndexDocument.safeParse(document).success).toBe(false)
     }
   })
 })
 
-describe('the schema of VERSION.json', () => {
+describe('the strict test schema for VERSION.json', () => {
   it.each([{ archives: {} }, entry({}), entry({ hashes: [ZH, H1] }), entry({ url: '1.0.0%2Bb/b%C3%BCcher.zip' })])(
-    'takes %j',
+    'accepts the VERSION.json %j',
     (document) => {
       expect(VersionDocument.safeParse(document).success).toBe(true)
     },
@@ -57,7 +60,7 @@ describe('the schema of VERSION.json', () => {
   const lists = [null, undefined, [], [H1], [H1, ZH], [ZH, ZH], [ZH, H1, H1], [ZH, `zh:${'0'.repeat(64)}`]]
   const hashes = ['sha512:abcd', 'abcd', 'h1:', 'h1:AAAA', H1.replace('I=', 'J='), ZH.toUpperCase(), `${ZH}0`, null]
   it.each([...lists, ...hashes.map((hash) => [ZH, hash]), ...hashes.map((hash) => [hash])])(
-    'refuses hashes %j',
+    'rejects a VERSION.json with the hashes %j',
     (list) => {
       expect(VersionDocument.safeParse(entry({ hashes: list })).success).toBe(false)
     },
@@ -85,7 +88,7 @@ describe('the schema of VERSION.json', () => {
     'x:y.zip',
     null,
     undefined,
-  ])('refuses the URL %j', (each) => {
+  ])('rejects a VERSION.json with the archive URL %j', (each) => {
     expect(VersionDocument.safeParse(entry({ url: each })).success).toBe(false)
   })
 
@@ -99,29 +102,29 @@ describe('the schema of VERSION.json', () => {
     { archives: { linux_amd64_v1: { url, hashes: [ZH] } } },
     { archives: {}, signed: true },
     entry({ filename: 'x' }),
-  ])('refuses %j', (document) => {
+  ])('rejects the VERSION.json %j', (document) => {
     expect(VersionDocument.safeParse(document).success).toBe(false)
   })
 })
 
-describe('an answer', () => {
-  it('that is as it should be gives its document', () => {
-    expect(readDocument(answer('{"versions":{"1.0.0":{}}}'), IndexDocument)).toEqual({ versions: { '1.0.0': {} } })
+describe('parseStrictJsonResponse', () => {
+  it('returns the parsed body of a valid response', () => {
+    expect(readDocument(response('{"versions":{"1.0.0":{}}}'), IndexDocument)).toEqual({ versions: { '1.0.0': {} } })
   })
 
   it.each([
-    ['another status', answer('{"versions":{}}', {}, 206)],
-    ['another media type', answer('{"versions":{}}', { 'content-type': 'text/plain' })],
-    ['a parameter', answer('{"versions":{}}', { 'content-type': 'application/json; charset=utf-8' })],
-    ['a wrong length', answer('{"versions":{}}', { 'content-length': '16' })],
-    ['a coding', answer('{"versions":{}}', { 'content-encoding': 'gzip' })],
-    ['a byte order mark', answer('\ufeff{"versions":{}}')],
-    ['broken UTF-8', answer(Buffer.from([0x22, 0xff, 0x22]))],
-    ['nothing', answer('')],
-    ['something behind it', answer('{"versions":{}}{}')],
-    ['a key twice', answer('{"versions":{"1.0.0":{},"1.0.0":{}}}')],
-    ['another document', answer('{"archives":{}}')],
-  ])('with %s is refused', (_what, each) => {
+    ['a status other than 200', response('{"versions":{}}', {}, 206)],
+    ['another media type', response('{"versions":{}}', { 'content-type': 'text/plain' })],
+    ['a charset parameter', response('{"versions":{}}', { 'content-type': 'application/json; charset=utf-8' })],
+    ['a wrong length', response('{"versions":{}}', { 'content-length': '16' })],
+    ['a content encoding', response('{"versions":{}}', { 'content-encoding': 'gzip' })],
+    ['a byte order mark', response('\ufeff{"versions":{}}')],
+    ['broken UTF-8', response(Buffer.from([0x22, 0xff, 0x22]))],
+    ['an empty body', response('')],
+    ['trailing data', response('{"versions":{}}{}')],
+    ['a duplicate key', response('{"versions":{"1.0.0":{},"1.0.0":{}}}')],
+    ['a body of the wrong schema', response('{"archives":{}}')],
+  ])('rejects a metadata response with %s', (_what, each) => {
     expect(() => readDocument(each, IndexDocument)).toThrow()
   })
 })

@@ -2,45 +2,45 @@ import { expect } from 'vitest'
 import { z } from 'zod'
 import type { Answer } from '../../fixtures/mirror-fixture.ts'
 
-/*
- * What `index.json` and `VERSION.json` of a network mirror must be so that no client stumbles over them. Written from
- * what clients were seen to do; nothing of `src/terraform/protocol` is used, because this is what it is compared with. Where
- * clients tolerate several forms, the one form is taken that every client reads alike.
+/**
+ * The forms of `index.json` and `VERSION.json` that every client reads correctly, based on observed client behavior.
+ * They use nothing from `src/terraform/protocol`, which they are meant to check. Where clients tolerate several forms,
+ * only the one that all clients read alike is allowed.
  */
 
 /**
- * Clients ask for VERSION.json under the canonical form of a key, whatever its spelling, and skip keys that are no
- * versions. So a key is three numbers without leading zeros, then pre-release and build metadata.
+ * Clients request VERSION.json by the canonical form of a key, and skip keys that are not versions. A key must
+ * therefore be three numbers without leading zeros, then pre-release and build metadata.
  */
 const CANONICAL_VERSION =
   /^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?$/
 
 /**
- * An array in the place of `versions` and text in the place of a version's value are fatal. Null is tolerated in both
- * places, other keys and other letter cases are ignored: so exactly this key, and an empty object for each version.
+ * Clients fail if `versions` is an array, or a version's value is a string. They tolerate null in both places, and
+ * ignore other keys and letter cases. The schema allows only this key, with an empty object for each version.
  */
 export const IndexDocument = z.strictObject({
   versions: z.record(z.string().regex(CANONICAL_VERSION), z.strictObject({})),
 })
 
-/** Only lower-case digits match, and what stands behind `h1:` is base64 of 32 bytes. Clients know no other scheme. */
+/** Clients match only lower-case digits after `zh:`, and 32 bytes of base64 after `h1:`. They know no other scheme. */
 const ZH = /^zh:[0-9a-f]{64}$/
 const H1 = /^h1:[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
 
 /**
- * Without a hash the package installs unauthenticated, so the list is there and never empty. Any one match is enough,
- * so the digest of another archive must not stand in it: exactly one `zh:`. `zh:` is there always. It comes first,
- * since clients check in the order given and `h1:` makes them unpack before they check.
+ * The list must not be empty, or clients install the package unverified. Any one match is enough, so it has exactly one
+ * `zh:`, and never the digest of another archive. `zh:` comes first, because clients check in order, and `h1:` makes
+ * them unpack before they check.
  */
-const Hashes = z
+const hashesSchema = z
   .tuple([z.string().regex(ZH)], z.string().regex(H1))
   .refine((hashes) => new Set(hashes).size === hashes.length, { error: 'a hash is listed twice' })
 
 /**
- * Every form of reference is resolved, but an empty one fetches the document itself, an absolute one breaks behind
- * another name, a root-relative one behind a path prefix, and either loses the user-info of the base URL. Queries and
- * reserved characters do not survive every tool. So segments of unreserved characters and percent encoding, below the
- * document, each in its one spelling.
+ * Clients resolve any reference, but an empty one fetches `VERSION.json` itself. An absolute URL breaks behind another
+ * host name, a root-relative one breaks behind a path prefix, and both lose the user info of the base URL. Some tools
+ * mangle queries and reserved characters. The schema allows only a path below `VERSION.json`, with unreserved
+ * characters and canonical percent-encoding.
  */
 export const RelativeUrl = z.string().refine((url) => url.split('/').every(isPlainSegment), {
   error: 'not a relative URL of unreserved characters',
@@ -57,28 +57,28 @@ function isPlainSegment(segment: string): boolean {
 }
 
 /**
- * Null as an entry crashes the client. A platform without a key is "not supported", so keys are what clients look for:
- * Go's names in lower case, one underscore between. No archives at all is allowed too.
+ * A null entry crashes the client. A platform without a key is "not supported", so keys must be Go's lower-case names,
+ * joined by one underscore. `archives` may be empty.
  */
 export const VersionDocument = z.strictObject({
   archives: z.record(
     z.string().regex(/^[a-z0-9]{1,32}_[a-z0-9]{1,32}$/),
-    z.strictObject({ url: RelativeUrl, hashes: Hashes }),
+    z.strictObject({ url: RelativeUrl, hashes: hashesSchema }),
   ),
 })
 
 /**
- * The document that an answer carries. Clients want status 200, the media type `application/json`, the exact length, no
- * content coding, and valid UTF-8 without a byte order mark, one JSON value, no key twice.
+ * Asserts what clients require: status 200, `application/json`, the exact length, no content encoding, valid UTF-8
+ * without a byte order mark, one JSON value, and no duplicate keys.
  */
-export function readDocument<Schema extends z.ZodType>(answer: Answer, schema: Schema): z.output<Schema> {
-  expect(answer.status, answer.body.toString()).toBe(200)
-  expect(answer.headers['content-type']).toBe('application/json')
-  expect(answer.headers['content-length']).toBe(String(answer.body.length))
-  expect(answer.headers['content-encoding']).toBeUndefined()
-  expect(answer.headers).not.toHaveProperty('location')
-  expect(answer.headers).not.toHaveProperty('link')
-  const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(answer.body)
+export function readDocument<Schema extends z.ZodType>(response: Answer, schema: Schema): z.output<Schema> {
+  expect(response.status, response.body.toString()).toBe(200)
+  expect(response.headers['content-type']).toBe('application/json')
+  expect(response.headers['content-length']).toBe(String(response.body.length))
+  expect(response.headers['content-encoding']).toBeUndefined()
+  expect(response.headers).not.toHaveProperty('location')
+  expect(response.headers).not.toHaveProperty('link')
+  const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(response.body)
   const document: unknown = JSON.parse(text)
   expect(JSON.stringify(document)).toBe(text)
   return schema.parse(document)

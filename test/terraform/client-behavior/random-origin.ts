@@ -1,26 +1,24 @@
 import fc from 'fast-check'
 import type { JsonDocument, Publication } from '../../fixtures/origin/release.ts'
 
-/** A provider of an origin that does what origins do, and much that none should. */
+/** A generated provider, with a mix of valid and malformed metadata. */
 export interface RandomProvider {
   readonly namespace: string
   readonly type: string
   readonly signed: boolean
   readonly releases: readonly RandomRelease[]
-  /** The entries of its list of versions, any JSON; the releases are among them, or not. */
+  /** The entries of its version list: any JSON, which may or may not include the releases. */
   readonly list: readonly unknown[]
 }
 
-/** One release, as it is published. */
 export interface RandomRelease {
-  /** As the origin spells it; a version by the rules of clients, or not. */
+  /** The version as the origin spells it, which clients may not accept. */
   readonly spelling: string
   readonly platforms: readonly string[]
   readonly oddities: Readonly<Record<string, Oddity>>
   readonly filename: NonNullable<Publication['filename']>
 }
 
-/** Changes one download document. */
 export type Oddity = (document: JsonDocument, platform: string) => JsonDocument
 
 const PLATFORMS = ['linux_amd64', 'darwin_arm64', 'windows_386', 'js_wasm']
@@ -37,11 +35,21 @@ const version = fc
     fc.constantFrom('', '', '+b1', '+1', '+001', '+git.abc-def'),
   )
   .map(([core, pre, build]) => `${core.join('.')}${pre}${build}`)
-const noVersion = fc.constantFrom<unknown>('v1.2.3', 'latest', '', '1.2.3.4', '1..2', '1.0.0 ', '１.0.0', 7, null, {}, [
-  '1.0.0',
-])
+const invalidVersion = fc.constantFrom<unknown>(
+  'v1.2.3',
+  'latest',
+  '',
+  '1.2.3.4',
+  '1..2',
+  '1.0.0 ',
+  '１.0.0',
+  7,
+  null,
+  {},
+  ['1.0.0'],
+)
 
-const claims = fc.constantFrom<unknown>(
+const declaredHashes = fc.constantFrom<unknown>(
   null,
   {},
   [],
@@ -53,10 +61,10 @@ const claims = fc.constantFrom<unknown>(
   { hashes: [`zh:${DIGEST}`, H1] },
   { hashes: ['h1:AAAA', 'h1:', 'zh:abc'] },
 )
-const oddity: fc.Arbitrary<Oddity> = fc.oneof(
+const mutation: fc.Arbitrary<Oddity> = fc.oneof(
   fc.constant<Oddity>((document) => document),
   fc.constant<Oddity>((document) => document),
-  claims.map(
+  declaredHashes.map(
     (each): Oddity =>
       (document, platform) => ({ ...document, packages: { [platform]: each } }),
   ),
@@ -90,7 +98,7 @@ const oddity: fc.Arbitrary<Oddity> = fc.oneof(
 const release: fc.Arbitrary<RandomRelease> = fc.record({
   spelling: version,
   platforms: fc.subarray(PLATFORMS, { minLength: 1 }),
-  oddities: fc.record(Object.fromEntries(PLATFORMS.map((platform) => [platform, oddity]))),
+  oddities: fc.record(Object.fromEntries(PLATFORMS.map((platform) => [platform, mutation]))),
   filename: fc
     .constantFrom('terraform-provider-other_v9_', 'Größe + more_', 'terraform-provider-x_1.0.0+b_', 'a.b-')
     .map((start) => (platform: string) => `${start}${platform}.zip`),
@@ -124,14 +132,14 @@ const entry = (spelling: fc.Arbitrary<unknown>) =>
     { requiredKeys: ['version'] },
   )
 
-/** Its releases in any order, some of them left out, among entries of all kinds. */
+/** A shuffled version list that has some of the releases, and arbitrary other entries. */
 function listOf(releases: readonly RandomRelease[]): fc.Arbitrary<unknown[]> {
   const spellings = releases.map(({ spelling }) => spelling)
   const honest = fc.tuple(...spellings.map((spelling) => entry(fc.constant(spelling))))
   const other = fc.oneof(
     entry(fc.constantFrom(...spellings)),
     entry(version),
-    entry(noVersion),
+    entry(invalidVersion),
     fc.constantFrom<unknown>(null, 'x', []),
   )
   return fc
@@ -139,7 +147,6 @@ function listOf(releases: readonly RandomRelease[]): fc.Arbitrary<unknown[]> {
     .chain((lists) => fc.shuffledSubarray(lists.flat(), { minLength: 1 }))
 }
 
-/** Any such provider. */
 export const randomProvider: fc.Arbitrary<RandomProvider> = fc
   .record({
     namespace: names,

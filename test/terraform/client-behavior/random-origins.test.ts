@@ -25,27 +25,27 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-/** What came of all runs: that much is not left to chance. */
+/** Counts over all runs, to check that the random input reaches each outcome. */
 const seen = { versions: 0, packages: 0, h1: 0, emptyDocuments: 0, refusals: 0, archives: 0, downloads: 0, encoded: 0 }
 
-test('whatever an origin says, every document of ours is one that all clients read right', async () => {
+test('the mirror serves metadata that all clients can read, even for randomly malformed origins', async () => {
   let run = 0
   const property = fc.asyncProperty(randomProvider, async (random) => {
-    await expectGoodDocuments({ ...random, namespace: `${random.namespace}-${++run}` })
+    await expectValidMetadata({ ...random, namespace: `${random.namespace}-${++run}` })
   })
   await fc.assert(property, { seed: 11_040, numRuns: 20 })
   expect(Object.entries(seen).filter(([, count]) => count < 5)).toEqual([])
 })
 
-test('a plus sign in an address is no address, and its documents are good ones too', async () => {
+test('an address with a plus sign gets 404 for index.json, and an empty VERSION.json', async () => {
   for (const path of [`${STRICT_HOST}/ac+me/widget`, `${STRICT_HOST}/acme/wid%2Bget`, `${STRICT_HOST}/+/+`]) {
     expect((await mirror.ask(`/providers/${path}/index.json`)).status).toBe(404)
-    const answer = await mirror.ask(`/providers/${path}/1.0.0.json`)
-    expect(readDocument(answer, VersionDocument)).toEqual({ archives: {} })
+    const response = await mirror.ask(`/providers/${path}/1.0.0.json`)
+    expect(readDocument(response, VersionDocument)).toEqual({ archives: {} })
   }
 })
 
-async function expectGoodDocuments(random: RandomProvider): Promise<void> {
+async function expectValidMetadata(random: RandomProvider): Promise<void> {
   const provider = `${random.signed ? STRICT_HOST : LENIENT_HOST}/${random.namespace}/${random.type}`
   const published = await publish(random, provider)
   const body = JSON.stringify({ versions: random.list })
@@ -94,18 +94,18 @@ async function publish(random: RandomProvider, provider: string): Promise<Map<st
   return published
 }
 
-/** The same package by the provider registry protocol: every link is ours, and all files belong together. */
+/** Checks the same package in the registry protocol: all links lead to the mirror, and the files are consistent. */
 async function expectGoodDownload(path: string, zh: string): Promise<void> {
-  const answer = await mirror.ask(path)
-  if (answer.status !== 200) {
-    // Listed by its line of the verified sums: its own document cannot be read.
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
+  const response = await mirror.ask(path)
+  if (response.status !== 200) {
+    // The platform is listed from the verified SHA256SUMS, but its download metadata is invalid.
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
     return
   }
-  const document = readDocument(answer, DownloadDocument)
+  const document = readDocument(response, DownloadDocument)
   seen.downloads += 1
   const get = (link: string): Promise<Answer> => mirror.ask(new URL(link, new URL(path, mirror.url)).pathname)
-  // The archives themselves came by the network mirror; another download of each would tell nothing new.
+  // The network mirror protocol has already covered the download of archives.
   expect(document.download_url).toMatch(/^\.\.\/\.\.\/archives\//)
   if (document.shasums_url === undefined) return
   const sums = await get(document.shasums_url)
@@ -116,15 +116,15 @@ async function expectGoodDownload(path: string, zh: string): Promise<void> {
 
 type Packages = ReturnType<typeof VersionDocument.parse>['archives']
 
-/** Nothing if no platform could be vouched for, which is told as what it is. */
-function readPackages(answer: Answer): Packages {
-  if (answer.status !== 200) {
+/** Returns no packages if no platform could be verified, and checks the error in that case. */
+function readPackages(response: Answer): Packages {
+  if (response.status !== 200) {
     seen.refusals += 1
-    expect([answer.status, answer.headers['content-type']]).toEqual([502, 'application/json'])
-    expect(answer.json().code).toMatch(/^(CHECKSUM|SIGNATURE|UPSTREAM_INVALID)/)
+    expect([response.status, response.headers['content-type']]).toEqual([502, 'application/json'])
+    expect(response.json().code).toMatch(/^(CHECKSUM|SIGNATURE|UPSTREAM_INVALID)/)
     return {}
   }
-  const { archives } = readDocument(answer, VersionDocument)
+  const { archives } = readDocument(response, VersionDocument)
   const packages = Object.values(archives)
   seen.packages += packages.length
   seen.h1 += packages.filter(({ hashes }) => hashes.length > 1).length
@@ -134,14 +134,15 @@ function readPackages(answer: Answer): Packages {
 }
 
 /**
- * Right bytes, or the reason: a platform whose document cannot be read may be listed by its line of the verified sums.
+ * Expects the right bytes or an error, because a platform with invalid download metadata may still be listed from the
+ * verified SHA256SUMS.
  */
 async function expectFirstArchive(document: string, archives: Packages): Promise<void> {
   const [listed] = Object.values(archives)
   if (listed === undefined) return
-  const answer = await mirror.ask(new URL(listed.url, new URL(document, mirror.url)).pathname)
-  if (answer.status === 200) {
-    expect(zipHash(answer.body)).toBe(listed.hashes[0])
+  const response = await mirror.ask(new URL(listed.url, new URL(document, mirror.url)).pathname)
+  if (response.status === 200) {
+    expect(zipHash(response.body)).toBe(listed.hashes[0])
     seen.archives += 1
-  } else expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
+  } else expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
 }

@@ -8,32 +8,32 @@ import { openStage, type Stage } from './stage.ts'
 import { STATUS_ROWS } from './status-cases.ts'
 import { URL_ROWS } from './url-cases.ts'
 
-/*
- * Every recorded case of what the real client makes of a mirror's answers, and what of ours keeps clear of it or is of
- * that very form. Each is provoked at the origin of a running mirror.
+/**
+ * Each recorded case shows how the real client reacts to a mirror's response. These tests reproduce it at the origin of
+ * a running mirror, and check that the mirror either responds in that form or avoids it.
  */
 
 const hashRows = [...HASH_ROWS, ...URL_ROWS]
 const protocolRows = [...STATUS_ROWS, ...DOCUMENT_ROWS]
 
-describeVectors('the recorded behaviour of Terraform 1.11.4', () => {
+describeVectors('the recorded behavior of Terraform 1.11.4', () => {
   let recorded: RecordedCases
-  let stage: Stage
+  let setup: Stage
 
   beforeAll(async () => {
     recorded = readRecordedCases()
-    stage = await openStage()
+    setup = await openStage()
   })
-  afterAll(() => stage[Symbol.asyncDispose]())
+  afterAll(() => setup[Symbol.asyncDispose]())
 
-  test('has 56 cases, and the tables name each of them once and no other', () => {
+  test('each of the 56 recorded cases has exactly one check', () => {
     const cases = [...recorded.hashCases, ...recorded.protocolCases].map((each) => each.case)
     expect(cases).toHaveLength(56)
     const rows = [...hashRows, ...protocolRows].map(({ name }) => name)
     expect(rows.toSorted()).toEqual(cases.toSorted())
   })
 
-  test('the tables read the recording right: who installs and who fails', () => {
+  test('the checks agree with the recording on whether the client installs or fails', () => {
     const outcomes = (pairs: [string, boolean][]) => pairs.toSorted(([a], [b]) => (a < b ? -1 : 1))
     const cases = [...recorded.hashCases, ...recorded.protocolCases]
     expect(outcomes([...hashRows, ...protocolRows].map(({ name, client }) => [name, client === 'installs']))).toEqual(
@@ -41,19 +41,19 @@ describeVectors('the recorded behaviour of Terraform 1.11.4', () => {
     )
   })
 
-  test('of the recorded lists of hashes, the schema accepts only those that every client checks correctly', () => {
-    const taken = recorded.hashCases.filter(({ mirror_hashes: hashes }) => {
+  test('the schema accepts only the recorded hash lists that every client verifies correctly', () => {
+    const accepted = recorded.hashCases.filter(({ mirror_hashes: hashes }) => {
       return VersionDocument.safeParse({ archives: { linux_amd64: { url: 'x.zip', hashes } } }).success
     })
-    expect(taken.map((each) => each.case)).toEqual(['zh', 'withdir_zh', 'withdir_lockfiles_zh'])
+    expect(accepted.map((each) => each.case)).toEqual(['zh', 'withdir_zh', 'withdir_lockfiles_zh'])
   })
 
-  test.each(hashRows)('$name ($stance): $promise', async ({ name, check }) => {
-    await check(stage, find(recorded.hashCases, name))
+  test.each(hashRows)('$name ($stance): $guarantee', async ({ name, check }) => {
+    await check(setup, find(recorded.hashCases, name))
   })
 
-  test.each(protocolRows)('$name ($stance): $promise', async ({ name, check }) => {
-    await check(stage, find(recorded.protocolCases, name))
+  test.each(protocolRows)('$name ($stance): $guarantee', async ({ name, check }) => {
+    await check(setup, find(recorded.protocolCases, name))
   })
 })
 

@@ -1,11 +1,9 @@
 import { z } from 'zod'
 import { readJsonVector } from '../protocol/vectors.ts'
 
-/*
- * `vectors/client-behaviour`: what the real Terraform 1.11.4 made of answers of a network mirror, good and bad.
- */
+/** `vectors/client-behaviour` records how Terraform 1.11.4 reacted to valid and invalid network mirror responses. */
 
-const hashCase = z.object({
+const hashCaseSchema = z.object({
   case: z.string(),
   /** A zip of `archives/provider-zip`. */
   archive: z.string(),
@@ -18,22 +16,23 @@ const hashCase = z.object({
   lock_hashes_after: z.array(z.string()),
   requests: z.array(z.string()),
 })
-const protocolCase = z.object({ case: z.string(), rc: z.int(), requests: z.array(z.string()) })
-const recording = z.object({ hash_and_url_cases: z.array(hashCase), protocol_cases: z.array(protocolCase) })
+const protocolCaseSchema = z.object({ case: z.string(), rc: z.int(), requests: z.array(z.string()) })
+const recordingSchema = z.object({
+  hash_and_url_cases: z.array(hashCaseSchema),
+  protocol_cases: z.array(protocolCaseSchema),
+})
 
-/** A case about hashes, URLs and media types, with the answer that the client got. */
-export type HashCase = z.output<typeof hashCase>
-/** A case about statuses, versions and the like: its name, what came of it, and the requests. */
-export type ProtocolCase = z.output<typeof protocolCase>
+/** A case about hashes, URLs and media types, with the response that the client got. */
+export type HashCase = z.output<typeof hashCaseSchema>
+/** A case about statuses, versions and the like: its name, exit code and requests. */
+export type ProtocolCase = z.output<typeof protocolCaseSchema>
 
-/** Every case of the recording. */
 export interface RecordedCases {
   readonly hashCases: readonly HashCase[]
   readonly protocolCases: readonly ProtocolCase[]
 }
 
-/** Reads the recording. */
 export function readRecordedCases(): RecordedCases {
-  const recorded = recording.parse(readJsonVector('client-behaviour/terraform-1.11.4-network-mirror.json'))
+  const recorded = recordingSchema.parse(readJsonVector('client-behaviour/terraform-1.11.4-network-mirror.json'))
   return { hashCases: recorded.hash_and_url_cases, protocolCases: recorded.protocol_cases }
 }

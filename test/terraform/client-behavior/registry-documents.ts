@@ -1,12 +1,12 @@
 import { z } from 'zod'
 import { RelativeUrl } from './mirror-documents.ts'
 
-/*
- * What `versions` and `download` of a provider registry must be so that no client stumbles over them, and none is led
- * past the mirror. Written from what clients were seen to do, as `mirror-documents.ts` is.
+/**
+ * The forms of a provider registry's `versions` and `download` responses that every client reads correctly, without
+ * bypassing the mirror. Like `network-mirror-schemas.ts`, they are based on observed client behavior.
  */
 
-const Word = z.string().regex(/^[a-z0-9]{1,32}$/)
+const platformPartSchema = z.string().regex(/^[a-z0-9]{1,32}$/)
 
 /** One version that does not parse fails the whole provider. Protocols and warnings are text. */
 export const VersionsDocument = z.strictObject({
@@ -14,21 +14,21 @@ export const VersionsDocument = z.strictObject({
     z.strictObject({
       version: z.string().regex(/^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$/),
       protocols: z.array(z.string()),
-      platforms: z.array(z.strictObject({ os: Word, arch: Word })),
+      platforms: z.array(z.strictObject({ os: platformPartSchema, arch: platformPartSchema })),
     }),
   ),
   warnings: z.array(z.string()).nonempty().optional(),
 })
 
-/** Relative to the document, up to the version's folder and down again, so that every prefix before it stays. */
-const Link = z
+/** A relative link that stays within the version's directory, so that any path prefix is preserved. */
+const linkSchema = z
   .string()
   .startsWith('../../')
   .refine((link) => RelativeUrl.safeParse(link.slice('../../'.length)).success, { error: 'not a plain relative URL' })
 
 /**
- * These fields and no others, since Go folds the case of keys and a foreign one may be a link. What the origin said
- * passes as it is, also where it is odd.
+ * No other fields are allowed, because Go ignores the case of keys, so an unknown field may act as a link. The origin's
+ * values are forwarded unchanged, even if they are odd.
  */
 export const DownloadDocument = z.strictObject({
   protocols: z.unknown().optional(),
@@ -36,9 +36,9 @@ export const DownloadDocument = z.strictObject({
   arch: z.unknown().optional(),
   filename: z.string(),
   shasum: z.unknown().optional(),
-  download_url: Link,
-  shasums_url: Link.optional(),
-  shasums_signature_url: Link.optional(),
+  download_url: linkSchema,
+  shasums_url: linkSchema.optional(),
+  shasums_signature_url: linkSchema.optional(),
   signing_keys: z.unknown().optional(),
   packages: z.unknown().optional(),
 })

@@ -8,7 +8,6 @@ import { TestClock } from '../../fixtures/test-clock.ts'
 import { vector } from '../verify/vectors.ts'
 import { IndexDocument, readDocument, VersionDocument } from './mirror-documents.ts'
 
-/** Signatures are required here. */
 export const HOST = 'registry.example.test'
 /** Providers without a key are accepted here. */
 export const LENIENT_HOST = 'other.example.test'
@@ -17,16 +16,15 @@ export const LIMITED_HOST = 'cdn.example.test'
 export const PLATFORM = 'linux_amd64'
 export const VERSION = '1.0.0'
 
-/** A package as `VERSION.json` lists it. */
 export type ListedPackage = z.output<typeof VersionDocument>['archives'][string]
 
-/** A real mirror in front of an origin that plays whatever a case needs, and a client that validates all it is told. */
+/** A real mirror, a scriptable origin, and a client that validates every response. */
 export interface Stage extends AsyncDisposable {
   readonly origin: TestOrigin
   readonly mirror: TestMirror
   /** The clock of the mirror. */
   readonly clock: TestClock
-  /** Publishes version 1.0.0 of a provider, unless told otherwise. */
+  /** The version defaults to 1.0.0. */
   publish(publication: Partial<Publication> & Pick<Publication, 'provider'>): Promise<Release>
   /** The versions that `index.json` lists, in its order. */
   versions(provider: string): Promise<string[]>
@@ -34,13 +32,10 @@ export interface Stage extends AsyncDisposable {
   packages(provider: string, version?: string): Promise<Record<string, ListedPackage>>
   /** The archive behind the link of `VERSION.json`, resolved as a client does. */
   archive(provider: string, version?: string, platform?: string): Promise<Answer>
-  /**
-   * Index, document and archive, as an installation asks for them. The archive is one that the document vouches for.
-   */
+  /** Requests `index.json`, `VERSION.json` and the archive as a client does, and verifies the archive's hash. */
   install(provider: string, version?: string): Promise<Answer>
 }
 
-/** Starts both. */
 export async function openStage(): Promise<Stage> {
   const origin = await startOrigin()
   const clock = new TestClock()
@@ -52,10 +47,10 @@ export async function openStage(): Promise<Stage> {
       origins: { [LENIENT_HOST]: { verification: { signatures: 'whenListed' } } },
     },
   })
-  return new TwoSidedStage(origin, mirror, clock)
+  return new OriginAndMirror(origin, mirror, clock)
 }
 
-class TwoSidedStage implements Stage {
+class OriginAndMirror implements Stage {
   readonly origin: TestOrigin
   readonly mirror: TestMirror
   readonly clock: TestClock
@@ -71,30 +66,30 @@ class TwoSidedStage implements Stage {
   }
 
   async versions(provider: string): Promise<string[]> {
-    const answer = await this.mirror.ask(`${pathOf(provider)}/index.json`)
-    return Object.keys(readDocument(answer, IndexDocument).versions)
+    const response = await this.mirror.ask(`${providerPath(provider)}/index.json`)
+    return Object.keys(readDocument(response, IndexDocument).versions)
   }
 
   async packages(provider: string, version = VERSION): Promise<Record<string, ListedPackage>> {
-    const answer = await this.mirror.ask(`${pathOf(provider)}/${encodeURIComponent(version)}.json`)
-    return readDocument(answer, VersionDocument).archives
+    const response = await this.mirror.ask(`${providerPath(provider)}/${encodeURIComponent(version)}.json`)
+    return readDocument(response, VersionDocument).archives
   }
 
   async archive(provider: string, version = VERSION, platform = PLATFORM): Promise<Answer> {
     const listed = (await this.packages(provider, version))[platform]
     if (listed === undefined) throw new Error(`${provider} ${version} is not listed for ${platform}`)
-    const document = new URL(`${pathOf(provider)}/${encodeURIComponent(version)}.json`, this.mirror.url)
+    const document = new URL(`${providerPath(provider)}/${encodeURIComponent(version)}.json`, this.mirror.url)
     return this.mirror.ask(new URL(listed.url, document).pathname)
   }
 
   async install(provider: string, version = VERSION): Promise<Answer> {
     expect(await this.versions(provider)).toContain(version)
-    const answer = await this.archive(provider, version)
-    expect(answer.status, answer.body.toString('latin1').slice(0, 300)).toBe(200)
-    expect(answer.headers['content-length']).toBe(String(answer.body.length))
+    const response = await this.archive(provider, version)
+    expect(response.status, response.body.toString('latin1').slice(0, 300)).toBe(200)
+    expect(response.headers['content-length']).toBe(String(response.body.length))
     const listed = (await this.packages(provider, version))[PLATFORM]
-    expect(listed?.hashes[0]).toBe(zipHash(answer.body))
-    return answer
+    expect(listed?.hashes[0]).toBe(zipHash(response.body))
+    return response
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -103,24 +98,21 @@ class TwoSidedStage implements Stage {
   }
 }
 
-/** Path of a provider at the mirror; its first host stands for none, as at the origin. */
-function pathOf(provider: string): string {
+/** The path of a provider at the mirror. As at the test origin, the host defaults to the first one. */
+function providerPath(provider: string): string {
   const address = provider.split('/').length === 2 ? `${HOST}/${provider}` : provider
   return `/providers/${address.split('/').map(encodeURIComponent).join('/')}`
 }
 
-/** `zh:` of a zip, computed from its bytes. */
 export function zipHash(bytes: Uint8Array): string {
   return `zh:${createHash('sha256').update(bytes).digest('hex')}`
 }
 
-/** The zip of a recorded case. */
 export function recordedZip(archive: string): { readonly path: string } {
   const name = `terraform-provider-${archive}_1.0.0_linux_amd64.zip`
   return { path: vector(`archives/provider-zip/${name}`).pathname }
 }
 
-/** Changes each download document. */
 export function withDocument(changes: JsonDocument): Pick<Publication, 'document'> {
   return { document: (document) => ({ ...document, ...changes }) }
 }

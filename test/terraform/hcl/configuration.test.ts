@@ -6,7 +6,7 @@ import { formatProviderAddress } from '../../../src/terraform/protocol/provider-
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { callsOf, type Files, readNeeds as read } from './read-needs.ts'
 
-/** `{ 'registry.terraform.io/hashicorp/aws': '~> 5.0' }`; empty where nothing is said of the version. */
+/** `{ 'registry.terraform.io/hashicorp/aws': '~> 5.0' }`, with an empty string if there is no constraint. */
 function constraintsOf({ providers }: Needs): Record<string, string> {
   return Object.fromEntries(
     providers.map(({ source, constraint }) => [formatProviderAddress(source), constraint ?? '']),
@@ -16,9 +16,9 @@ function constraintsOf({ providers }: Needs): Record<string, string> {
 const required = (entries: string) => `terraform {\n  required_providers {\n${entries}\n  }\n}\n`
 const HASHICORP = 'registry.terraform.io/hashicorp'
 
-describe('providers', () => {
-  it('are those of required_providers, as text, as object, with every form of a source', async () => {
-    const facts = await read({
+describe('provider requirements', () => {
+  it('required_providers entries are read as strings or objects, with every form of source', async () => {
+    const result = await read({
       'main.tf': required(`    aws = "~> 5.0"
     google = {
       source  = "hashicorp/google"
@@ -32,8 +32,8 @@ describe('providers', () => {
       configuration_aliases = [aliased.east, aliased.west]
     }`),
     })
-    expect(facts.problems).toEqual([])
-    expect(constraintsOf(facts)).toEqual({
+    expect(result.problems).toEqual([])
+    expect(constraintsOf(result)).toEqual({
       [`${HASHICORP}/aws`]: '~> 5.0',
       [`${HASHICORP}/google`]: '>= 4.0, < 6.0',
       'registry.acme.example:8443/team/corp': '1.2.3',
@@ -41,15 +41,15 @@ describe('providers', () => {
       [`${HASHICORP}/null`]: '',
       'registry.terraform.io/acme/aliased': '',
     })
-    expect(facts.providers.map(({ file, line }) => `${file}:${line}`).slice(0, 3)).toEqual([
+    expect(result.providers.map(({ file, line }) => `${file}:${line}`).slice(0, 3)).toEqual([
       'main.tf:3',
       'main.tf:4',
       'main.tf:8',
     ])
   })
 
-  it('of several blocks and files are merged, with all that is said of a version', async () => {
-    const facts = await read({
+  it('version constraints for one provider are merged across blocks and files', async () => {
+    const result = await read({
       'a.tf': required('    aws = { source = "hashicorp/aws", version = ">= 5.0" }') + required('    tls = "~> 4.0"'),
       'b.tf': required(
         '    amazon = { source = "hashicorp/aws", version = "!= 5.1.0" }\n    aws = { version = "< 6.0" }',
@@ -57,15 +57,15 @@ describe('providers', () => {
       'c.tf':
         'provider "aws" {\n  version = ">= 5.0"\n}\nprovider "aws" {\n  alias   = "west"\n  version = "< 7.0"\n}\n',
     })
-    expect(facts.problems).toEqual([])
-    expect(constraintsOf(facts)).toEqual({
+    expect(result.problems).toEqual([])
+    expect(constraintsOf(result)).toEqual({
       [`${HASHICORP}/aws`]: '>= 5.0, < 6.0, != 5.1.0, < 7.0',
       [`${HASHICORP}/tls`]: '~> 4.0',
     })
   })
 
-  it('are implied by resources, data sources, ephemeral resources, checks, imports and provider blocks', async () => {
-    const facts = await read({
+  it('resources, data sources, ephemeral resources, checks, imports and provider blocks imply providers', async () => {
+    const result = await read({
       'main.tf': `${required('    mine = { source = "acme/mine" }')}
 resource "aws_instance" "a" {}
 data "http" "b" {}
@@ -92,8 +92,8 @@ resource "terraform_data" "j" {}
 data "terraform_remote_state" "k" {}
 `,
     })
-    expect(facts.problems).toEqual([])
-    expect(Object.keys(constraintsOf(facts)).sort()).toEqual(
+    expect(result.problems).toEqual([])
+    expect(Object.keys(constraintsOf(result)).sort()).toEqual(
       ['archive', 'aws', 'dns', 'google', 'http', 'local', 'tls', 'vault']
         .map((type) => `${HASHICORP}/${type}`)
         .concat('registry.terraform.io/acme/mine')
@@ -101,37 +101,37 @@ data "terraform_remote_state" "k" {}
     )
   })
 
-  it('that are a part of the client are left out, however they are named', async () => {
-    const facts = await read({
+  it('the built-in terraform provider is not required, whatever its local name', async () => {
+    const result = await read({
       'main.tf': `${required('    tf = { source = "terraform.io/builtin/terraform" }')}provider "terraform" {}\n`,
     })
-    expect(facts).toMatchObject({ providers: [], problems: [] })
+    expect(result).toMatchObject({ providers: [], problems: [] })
   })
 
-  it('are not implied by the import of a resource that names another one', async () => {
-    const facts = await read({
+  it('an import block implies no provider if its resource has a provider argument', async () => {
+    const result = await read({
       'main.tf': 'resource "thing_x" "y" {\n  provider = aws.west[each.key]\n}\nimport {\n  to = thing_x.y["a"]\n}\n',
     })
-    expect([facts.problems, Object.keys(constraintsOf(facts))]).toEqual([[], [`${HASHICORP}/aws`]])
+    expect([result.problems, Object.keys(constraintsOf(result))]).toEqual([[], [`${HASHICORP}/aws`]])
   })
 
-  it('may have a number or a constant expression as their version', async () => {
-    const facts = await read({ 'main.tf': `${required('    aws = 5\n    tls = { version = ("~> #{4}.0") }')}` })
-    expect(constraintsOf(facts)).toEqual({ [`${HASHICORP}/aws`]: '5', [`${HASHICORP}/tls`]: '~> 4.0' })
+  it('a provider version may be a number or a constant expression', async () => {
+    const result = await read({ 'main.tf': `${required('    aws = 5\n    tls = { version = ("~> #{4}.0") }')}` })
+    expect(constraintsOf(result)).toEqual({ [`${HASHICORP}/aws`]: '5', [`${HASHICORP}/tls`]: '~> 4.0' })
   })
 
-  it('without a host come from the registry of the client', async () => {
+  it("a provider source without a host uses the client's default registry", async () => {
     const files = { 'main.tofu': `${required('    aws = { source = "hashicorp/aws" }')}provider "tls" {}\n` }
-    const facts = await read(files, '', 'tofu')
-    expect(Object.keys(constraintsOf(facts))).toEqual([
+    const result = await read(files, '', 'tofu')
+    expect(Object.keys(constraintsOf(result))).toEqual([
       'registry.opentofu.org/hashicorp/aws',
       'registry.opentofu.org/hashicorp/tls',
     ])
   })
 })
 
-describe('modules', () => {
-  it('are called with source and version as written', async () => {
+describe('module calls', () => {
+  it('module calls are reported with their source and version as written', async () => {
     const { calls, called, problems } = await read({
       'modules/local/main.tf': '',
       'main.tf': `module "vpc" {
@@ -157,8 +157,8 @@ module "local" { source = "./modules/local" }
 })
 
 describe('override files', () => {
-  it('replace what they set, in the order of their names, and nothing else', async () => {
-    const facts = await read({
+  it('override files apply in name order, and replace only what they set', async () => {
+    const result = await read({
       'main.tf': `${required('    aws = { source = "hashicorp/aws", version = "~> 4.0" }\n    tls = "~> 4.0"')}
 module "net" {
   source  = "acme/net/aws"
@@ -173,19 +173,22 @@ resource "thing_x" "x" {}
       'override.tf': `module "net" {\n  version = "2.0.0"\n}\nresource "thing_x" "x" {\n  provider = aws\n}\n`,
       'z_override.tf.json': '{"module": {"dns": {"source": "acme/other/aws"}}}',
     })
-    expect(facts.problems).toEqual([])
-    expect(constraintsOf(facts)).toEqual({ 'registry.terraform.io/acme/aws': '~> 5.0', [`${HASHICORP}/tls`]: '~> 4.0' })
-    expect(callsOf(facts)).toEqual(['acme/net/aws 2.0.0', 'acme/other/aws'])
+    expect(result.problems).toEqual([])
+    expect(constraintsOf(result)).toEqual({
+      'registry.terraform.io/acme/aws': '~> 5.0',
+      [`${HASHICORP}/tls`]: '~> 4.0',
+    })
+    expect(callsOf(result)).toEqual(['acme/net/aws 2.0.0', 'acme/other/aws'])
   })
 
-  it('with nothing to override are a problem', async () => {
+  it('overriding a module block that does not exist is reported as a problem', async () => {
     const { problems } = await read({ 'override.tf': 'module "net" {\n  source = "./net"\n}\n' })
     expect(problems).toMatchObject([{ file: 'override.tf', line: 1 }])
   })
 })
 
 describe('.tf.json', () => {
-  it('means the same as .tf, with labels as objects or as lists of them', async () => {
+  it('.tf.json gives the same requirements as .tf, with labels as objects or lists of objects', async () => {
     const hcl = await read({
       'main.tf': `${required('    aws = { source = "hashicorp/aws", version = "~> 5.0" }\n    tls = "4.0.0"')}
 provider "google" {}
@@ -227,9 +230,9 @@ module "dns" {
     expect(callsOf(json)).toEqual(callsOf(hcl))
   })
 
-  it('keeps names that come twice, knows templates, and tells lines', async () => {
+  it('the JSON parser keeps duplicate keys, parses templates and reports line numbers', async () => {
     const dollar = '$'
-    const facts = await read({
+    const result = await read({
       'main.tf.json': `{
   "module": { "a": {
     "source": "a-${dollar}${dollar}{x}"
@@ -240,8 +243,8 @@ module "dns" {
   "module": { "c": { "source": "x\\/y\\u002fz", "version": 3 } }
 }`,
     })
-    expect(callsOf(facts)).toEqual([`a-${dollar}{x}`, 'x/y/z 3'])
-    expect(facts.problems).toMatchObject([{ line: 6, kind: 'unknown' }])
+    expect(callsOf(result)).toEqual([`a-${dollar}{x}`, 'x/y/z 3'])
+    expect(result.problems).toMatchObject([{ line: 6, kind: 'unknown' }])
     const truncated = await read({ 'main.tf.json': '{\n"module": {\n' })
     expect(truncated.problems).toMatchObject([{ file: 'main.tf.json', line: 3, reason: 'Invalid JSON' }])
     const wrong = await read({ 'main.tf.json': '{\n"a": 1,\n "b" 2}' })
@@ -250,16 +253,16 @@ module "dns" {
   })
 })
 
-describe('problems', () => {
-  it('of one file do not hide the others, and have file and line', async () => {
-    const facts = await read({
+describe('configuration errors', () => {
+  it('an invalid file is reported with its line, and the other files are still read', async () => {
+    const result = await read({
       'a.tf': 'resource "aws_instance" "x" {\n  ami = \n}\n',
       'b.tf': 'provider "tls" {}\nmodule "net" {\n  source = "a/b/c"\n}\n',
       'c.tf.json': '{',
     })
-    expect(facts.problems.map(({ file, line }) => `${file}:${line}`)).toEqual(['a.tf:2', 'c.tf.json:1'])
-    expect(Object.keys(constraintsOf(facts))).toEqual([`${HASHICORP}/tls`])
-    expect(facts.calls).toHaveLength(1)
+    expect(result.problems.map(({ file, line }) => `${file}:${line}`)).toEqual(['a.tf:2', 'c.tf.json:1'])
+    expect(Object.keys(constraintsOf(result))).toEqual([`${HASHICORP}/tls`])
+    expect(result.calls).toHaveLength(1)
   })
 
   it.each<[where: string, reason: string, text: string]>([
@@ -281,31 +284,31 @@ describe('problems', () => {
     ['main.tf:1', 'Extraneous label for provider', 'provider "a" "b" {}\n'],
     ['main.tf:2', 'Invalid provider reference', 'resource "a_b" "c" {\n  provider = [aws]\n}\n'],
     ['main.tf:1', 'not a provider address', 'resource "_b" "c" {}\n'],
-  ])('at %s: %s', async (where, reason, text) => {
-    const facts = await read({ 'main.tf': text })
-    expect(facts.problems.map(({ file, line }) => `${file}:${line}`)).toEqual([where])
-    expect(facts.problems[0]?.reason).toContain(reason)
+  ])('an invalid declaration is reported at %s: %s', async (where, reason, text) => {
+    const result = await read({ 'main.tf': text })
+    expect(result.problems.map(({ file, line }) => `${file}:${line}`)).toEqual([where])
+    expect(result.problems[0]?.reason).toContain(reason)
   })
 
-  it('keep a provider whose source or version is not known from being taken for another one', async () => {
+  it('a provider with an unknown source or version is left out, not replaced by a default', async () => {
     for (const entry of ['{ source = var.x }', '{ source = "a/aws", version = var.v }', '"new"', 'var.x']) {
-      const facts = await read({ 'main.tf': `${required(`    aws = ${entry}`)}resource "aws_x" "y" {}\n` })
-      expect(facts.problems).toHaveLength(1)
-      expect(facts.providers).toEqual([])
+      const result = await read({ 'main.tf': `${required(`    aws = ${entry}`)}resource "aws_x" "y" {}\n` })
+      expect(result.problems).toHaveLength(1)
+      expect(result.providers).toEqual([])
     }
   })
 })
 
-describe('the folder', () => {
+describe('the selection of configuration files', () => {
   const module = (name: string) => `module "${name}" {\n  source = "${name}"\n}\n`
-  const names = async (files: Files, folder?: string) => callsOf(await read(files, folder))
+  const names = async (files: Files, directory?: string) => callsOf(await read(files, directory))
 
-  it('is the one that is asked for; nothing from other folders counts', async () => {
+  it('only files in the requested directory are read', async () => {
     const files = { 'main.tf': module('root'), 'net/a.tf': module('net'), 'net/sub/b.tf': module('sub') }
     expect([await names(files), await names(files, 'net')]).toEqual([['root'], ['net']])
   })
 
-  it('has configuration files, not those that editors leave, tests or anything else', async () => {
+  it('hidden files, editor backups and other file types are not read as configuration', async () => {
     const kinds = [
       'a.tf',
       '.a.tf',
@@ -324,14 +327,14 @@ describe('the folder', () => {
     ])
   })
 
-  it('has .tofu files in place of .tf files with the same name for OpenTofu, and none for Terraform', async () => {
+  it('OpenTofu prefers a .tofu file to the .tf file of the same name, and Terraform ignores it', async () => {
     const files = { 'a.tf': module('one'), 'a.tofu': module('two'), 'b.tf': module('three') }
     expect(callsOf(await read(files, '', 'terraform'))).toEqual(['one', 'three'])
     expect(callsOf(await read(files, '', 'tofu'))).toEqual(['two', 'three'])
   })
 })
 
-describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => {
+describe.skipIf(terraformAvailable() === undefined)('comparison with the real terraform', () => {
   const CONFIGURATIONS: Readonly<Record<string, Files>> = {
     'every kind of block': {
       'main.tf': `${required('    mine = { source = "acme/mine", version = "~> 1.0, != 1.2.0" }\n    null = "3.0.0"\n    other = { source = "registry.acme.example/team/other" }')}
@@ -372,22 +375,25 @@ provider "mine" {
     },
   }
 
-  it.each(Object.keys(CONFIGURATIONS))('needs the same providers: %s', async (name) => {
-    const files = CONFIGURATIONS[name] ?? {}
-    await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
-    for (const [path, text] of Object.entries(files)) await writeFile(join(terraform.dir, path), text)
-    const run = await terraform.run(['providers'])
-    expect(run.code, run.output).toBe(0)
-    const lines = [...run.output.matchAll(/provider\[(.+?)\](?: (.*))?$/gm)]
-    const told = lines.flatMap(([, address = '', constraint = '']) =>
-      address.startsWith('terraform.io/builtin/') ? [] : [[address, constraint] as const],
-    )
-    const facts = await read(files)
-    expect(facts.problems).toEqual([])
-    expect(constraintsOf(facts)).toEqual(Object.fromEntries(told))
-  })
+  it.each(Object.keys(CONFIGURATIONS))(
+    'the scan finds the same providers as `terraform providers` for %s',
+    async (name) => {
+      const files = CONFIGURATIONS[name] ?? {}
+      await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
+      for (const [path, text] of Object.entries(files)) await writeFile(join(terraform.dir, path), text)
+      const run = await terraform.run(['providers'])
+      expect(run.code, run.output).toBe(0)
+      const lines = [...run.output.matchAll(/provider\[(.+?)\](?: (.*))?$/gm)]
+      const reported = lines.flatMap(([, address = '', constraint = '']) =>
+        address.startsWith('terraform.io/builtin/') ? [] : [[address, constraint] as const],
+      )
+      const result = await read(files)
+      expect(result.problems).toEqual([])
+      expect(constraintsOf(result)).toEqual(Object.fromEntries(reported))
+    },
+  )
 
-  it('calls the same local modules', async () => {
+  it('the scan finds the same local modules as `terraform get`', async () => {
     const files: Files = {
       'main.tf': 'module "net" {\n  source = "./net"\n}\n',
       'more.tf.json': '{"module": {"dns": {"source": "./dns"}, "zone": [{"source": "./nowhere"}]}}',
@@ -425,7 +431,7 @@ provider "mine" {
     ['resource "a_b" "c"\n{\n}\n', 1],
     ['resource "a_b" "c" {\n', 1],
     ['a = 1 b = 2\n', 1],
-  ])('refuses what is a problem here, at the same line: %j', async (text, line) => {
+  ])('the scan and `terraform init` report an error on the same line for %j', async (text, line) => {
     await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
     await writeFile(join(terraform.dir, 'main.tf'), text)
     const run = await terraform.run(['init', '-backend=false'])

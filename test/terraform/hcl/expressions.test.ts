@@ -32,29 +32,32 @@ const VALUES: Readonly<Record<string, string>> = {
 }
 
 describe('a constant expression', () => {
-  it.each(Object.entries(VALUES))('%j is %j', async (expression, value) => {
+  it.each(Object.entries(VALUES))('the expression %j evaluates to %j', async (expression, value) => {
     const needs = await readNeeds({ 'main.tf': call(expression) })
     expect([callsOf(needs), needs.problems]).toEqual([Object.values(interpolated({ value })), []])
   })
 
-  it.skipIf(terraformAvailable() === undefined)('has the same value in the real client', async () => {
-    await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
-    const items = Object.keys(VALUES).map((expression) => `trimspace(${expression})`)
-    const { text = '' } = interpolated({ text: `output "all" {\n  value = [${items.join(',\n')}]\n}\n` })
-    await writeFile(join(terraform.dir, 'values.tf'), text)
-    const applied = await terraform.run(['apply', '-auto-approve'])
-    expect(applied.code, applied.output).toBe(0)
-    const { output } = await terraform.run(['output', '-json', 'all'])
-    expect(JSON.parse(output)).toEqual(Object.values(interpolated(VALUES)))
-  })
+  it.skipIf(terraformAvailable() === undefined)(
+    'the test expressions evaluate to the same values in the real client',
+    async () => {
+      await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
+      const items = Object.keys(VALUES).map((expression) => `trimspace(${expression})`)
+      const { text = '' } = interpolated({ text: `output "all" {\n  value = [${items.join(',\n')}]\n}\n` })
+      await writeFile(join(terraform.dir, 'values.tf'), text)
+      const applied = await terraform.run(['apply', '-auto-approve'])
+      expect(applied.code, applied.output).toBe(0)
+      const { output } = await terraform.run(['output', '-json', 'all'])
+      expect(JSON.parse(output)).toEqual(Object.values(interpolated(VALUES)))
+    },
+  )
 })
 
-describe('a source or version', () => {
+describe('a computed module source or version', () => {
   const variable = 'variable "v" {\n  default = "1.0.0"\n}\n'
   const versioned = variable + call('"a/b/c"', 'version = var.v')
 
   it.each<[string, Files, string]>([
-    ['a default', { 'main.tf': versioned }, '1.0.0'],
+    ['a variable default', { 'main.tf': versioned }, '1.0.0'],
     ['terraform.tfvars', { 'main.tf': versioned, 'terraform.tfvars': 'v = "2.0.0"', 'x.tfvars': 'v = "9"' }, '2.0.0'],
     [
       'the last .auto.tfvars',
@@ -81,11 +84,11 @@ describe('a source or version', () => {
       { 'main.tf': call('"a/b/c"', 'version = yamldecode(file("#{path.module}/v.yaml")).v'), 'v.yaml': 'v: "8"' },
       '8',
     ],
-  ])('comes from %s', async (_, files, version) => {
+  ])('a module version can come from %s', async (_, files, version) => {
     expect(callsOf(await readNeeds(files))).toEqual([`a/b/c ${version}`])
   })
 
-  it('is evaluated for each call of a module', async () => {
+  it('a version expression is evaluated separately for each call of its module', async () => {
     const twice = call('"./sub"', 'v = "2"') + call('"./sub"').replace('"m"', '"n"')
     expect(callsOf(await readNeeds({ 'main.tf': twice, 'sub/main.tf': versioned }))).toEqual(['a/b/c 2', 'a/b/c 1.0.0'])
   })
@@ -97,7 +100,7 @@ describe('a source or version', () => {
     ['constructor()', 'it calls constructor()'],
     ['local.loop', 'it refers to itself'],
     ['regex("b", "a")', 'regex() does not find a match'],
-  ])('that is %s is reported, and costs nothing else', async (source, reason) => {
+  ])('the module source %s is reported as unknown, and providers are still found', async (source, reason) => {
     const needs = await readNeeds({ 'main.tf': `${call(source)}locals {\n  loop = local.loop\n}\nprovider "aws" {}\n` })
     expect(needs.problems).toMatchObject([
       { file: 'main.tf', line: 2, kind: 'unknown', reason: expect.stringContaining(reason) },
@@ -105,7 +108,7 @@ describe('a source or version', () => {
     expect([needs.calls.length, needs.providers.length]).toEqual([0, 1])
   })
 
-  it('does not fall back to a default if the caller gives an unknown value', async () => {
+  it('a variable does not fall back to its default if the caller passes an unknown value', async () => {
     const needs = await readNeeds({ 'main.tf': call('"./sub"', 'v = aws_x.y.id'), 'sub/main.tf': versioned })
     expect([callsOf(needs), problemsOf(needs)]).toEqual([[], [expect.stringMatching(/^sub\/main.tf:6: /)]])
   })

@@ -4,7 +4,7 @@ import { readClientSettings } from '../../../src/terraform/hcl/client-settings.t
 import { createArgument, createBlock, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
 
-test('any string is read back as it was written', () => {
+test('any string survives formatting and parsing as HCL 1', () => {
   const text = fc.string({
     unit: fc.oneof(
       fc.constantFrom('$', '{', '}', '"', '\\', '\n', '\r', '\t'),
@@ -18,7 +18,7 @@ test('any string is read back as it was written', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('a configuration in JSON keeps its meaning as HCL', () => {
+test('a CLI configuration in JSON keeps its meaning when formatted as HCL 1', () => {
   const json = JSON.stringify({
     plugin_cache_dir: 'C:\\plugins',
     disable_checkpoint: true,

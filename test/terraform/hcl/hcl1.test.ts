@@ -35,8 +35,8 @@ function toPlain(read: Hcl1Value): Plain {
 
 const only = ({ items }: Hcl1Object) => items.map((item) => toPlain(item.value))
 
-describe('HCL 1', () => {
-  test('what is written comes back, on one line and on many', () => {
+describe('parseHcl1', () => {
+  test('parses generated HCL 1 values correctly, on one line or many', () => {
     fc.assert(
       fc.property(value, fc.constantFrom(' ', ',', '\n', '\r\n\t', ' /* { */ ', ' # "\n'), (plain, separator) => {
         const { root, isJson } = parseHcl1(`x = ${toNative(plain, separator)}`)
@@ -45,7 +45,7 @@ describe('HCL 1', () => {
     )
   })
 
-  test('any text is read or refused with a line of the text', () => {
+  test('parses arbitrary text, or rejects it with a valid line number', () => {
     const parts = fc.constantFrom(
       '{',
       '}',
@@ -66,9 +66,9 @@ describe('HCL 1', () => {
       '$',
     )
     fc.assert(
-      fc.property(fc.array(fc.oneof(parts, fc.string({ unit: 'binary' })), { maxLength: 40 }), (pieces) => {
-        const text = pieces.join('')
-        const fault = faultOf(text)
+      fc.property(fc.array(fc.oneof(parts, fc.string({ unit: 'binary' })), { maxLength: 40 }), (chunks) => {
+        const text = chunks.join('')
+        const fault = findParseError(text)
         const lines = text.split('\n').length
         if (fault !== undefined) expect(fault.line).toSatisfy((line: number) => line >= 1 && line <= lines)
       }),
@@ -77,18 +77,18 @@ describe('HCL 1', () => {
   })
 
   test.each(['[', '{"a":', 'a {', 'x = [', '<<A\n', '/*', '"${{', '# \n', '\\'])(
-    'a megabyte of %j ends soon',
+    'handles a megabyte of repeated %j within 5 s of CPU time',
     (part) => {
       const text = part.repeat(Math.floor(1_000_000 / part.length))
       const before = process.threadCpuUsage().user
-      faultOf(text)
+      findParseError(text)
       expect((process.threadCpuUsage().user - before) / 1_000).toBeLessThan(5_000)
     },
   )
 })
 
-/** Why a text is refused; other errors than faults of the file are not expected. */
-function faultOf(text: string): FileFault | undefined {
+/** Rethrows any error that is not a `FileFault`. */
+function findParseError(text: string): FileFault | undefined {
   try {
     parseHcl1(text)
     return undefined

@@ -29,16 +29,16 @@ const TEXTS: Readonly<Record<string, string>> = {
 /** A parser that is not linear would take minutes. */
 const MAX_MS = 2_000
 
-/** Processor time of this thread while `work` runs. */
-async function cpuMsOf(work: () => Promise<unknown>): Promise<number> {
+/** The CPU time of this thread while `work` runs. */
+async function measureCpuMs(work: () => Promise<unknown>): Promise<number> {
   const before = process.threadCpuUsage()
   await work()
   const { user, system } = process.threadCpuUsage(before)
   return (user + system) / 1_000
 }
 
-describe('hostile text', () => {
-  it('in many files is kept only up to a total, and the rest is reported', async () => {
+describe('malicious HCL', () => {
+  it('a file that exceeds the total memory limit for expressions is skipped and reported', async () => {
     const dense = (name: string) => `locals {\n  ${name} = [${'a,'.repeat(400_000)}]\n}\n`
     const { problems, providers } = await readNeeds({
       'a.tf': dense('a'),
@@ -50,34 +50,34 @@ describe('hostile text', () => {
   })
 
   it.each(Object.keys(TEXTS))(
-    'of a megabyte does not block the process: %s',
+    'HCL with %s is reported within 2 s of CPU time',
     async (name) => {
       const text = TEXTS[name] ?? ''
-      const spent = await cpuMsOf(async () => {
-        const facts = await readNeeds({ 'main.tf': text })
-        expect(facts.problems).not.toEqual([])
-        expect(facts.providers.length).toBeLessThanOrEqual(2_000)
+      const spent = await measureCpuMs(async () => {
+        const result = await readNeeds({ 'main.tf': text })
+        expect(result.problems).not.toEqual([])
+        expect(result.providers.length).toBeLessThanOrEqual(2_000)
       })
       expect(spent).toBeLessThan(MAX_MS)
     },
     120_000,
   )
 
-  it('in JSON does not block it either', async () => {
+  it('a megabyte of malicious JSON is reported within 2 s of CPU time', async () => {
     for (const text of [
       `{"provider":${'['.repeat(SIZE / 2 - 10)}${']'.repeat(SIZE / 2 - 10)}}`,
       `${'{"a":'.repeat(SIZE / 6)}1${'}'.repeat(SIZE / 6)}`,
       `{"a":"${fill('\\n').slice(0, -20)}`,
       fill('['),
     ]) {
-      const spent = await cpuMsOf(async () => {
+      const spent = await measureCpuMs(async () => {
         expect((await readNeeds({ 'main.tf.json': text })).problems).toHaveLength(1)
       })
       expect(spent).toBeLessThan(MAX_MS)
     }
   }, 120_000)
 
-  it('that is larger is refused unread', async () => {
+  it('a configuration or lock file over 1 MB is rejected as too large', async () => {
     const text = '#'.repeat(1_048_577)
     await expect(readLockFile(text)).rejects.toMatchObject({ code: 'CONFIGURATION_FILE_INVALID' })
     const { problems } = await readNeeds({ 'main.tf': text, 'other.tf.json': `[${' '.repeat(1_048_576)}]` })
@@ -87,7 +87,7 @@ describe('hostile text', () => {
     ])
   })
 
-  it('has the line of its first fault, however much garbage follows', async () => {
+  it('the line of the first syntax error is reported, however much garbage follows', async () => {
     const good = numbered(20_000, (n) => `a${n} = 1\n`)
     for (const after of [TEXTS.garbage?.slice(0, 300_000) ?? '', good.replaceAll('a', 'b')]) {
       const { problems } = await readNeeds({ 'main.tf': `${good})\n${after}` })
@@ -95,7 +95,7 @@ describe('hostile text', () => {
     }
   })
 
-  it('gives facts or an error of ours, whatever it is', async () => {
+  it('random text never causes an unexpected exception in the configuration or lock file parser', async () => {
     const word = fc.constantFrom(
       ...['terraform', 'required_providers', 'provider', 'resource', 'module', 'source', 'version', 'aws', '"aws"'],
       ...[
@@ -126,8 +126,8 @@ describe('hostile text', () => {
     )
     await fc.assert(
       fc.asyncProperty(text, fc.constantFrom('main.tf', 'main.tf.json', 'override.tf'), async (input, file) => {
-        const facts = await readNeeds({ [file]: input })
-        for (const problem of facts.problems) {
+        const result = await readNeeds({ [file]: input })
+        for (const problem of result.problems) {
           expect(problem).toMatchObject({ file, line: expect.any(Number), reason: expect.stringMatching(/./) })
           expect(problem.line).toBeLessThanOrEqual(input.split('\n').length)
         }

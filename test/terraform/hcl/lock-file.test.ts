@@ -5,10 +5,10 @@ import { type LockedProvider, readLockFile } from '../../../src/terraform/hcl/lo
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { describeVectors, readJsonVector, readVector, VECTORS_ROOT } from '../protocol/vectors.ts'
 
-type Refusal = ErrorFields['CONFIGURATION_FILE_INVALID']
+type Rejection = ErrorFields['CONFIGURATION_FILE_INVALID']
 
-/** What `readLockFile` gives, or its refusal. */
-async function read(text: string, file?: string): Promise<LockedProvider[] | Refusal> {
+/** The result of `readLockFile`, or the fields of its error. */
+async function read(text: string, file?: string): Promise<LockedProvider[] | Rejection> {
   try {
     return await readLockFile(text, file)
   } catch (error) {
@@ -17,19 +17,19 @@ async function read(text: string, file?: string): Promise<LockedProvider[] | Ref
   }
 }
 
-interface Verdict {
+interface ReferenceResult {
   readonly file: string
   readonly rc: number
   readonly diagnostics: readonly { readonly summary: string; readonly line: number }[]
 }
 
 /**
- * Where our first fault is another one than Terraform's first: it lists a brace on the next line after the argument that
- * it then misses, which is the same fault at the same line.
+ * Files whose error matches a later diagnostic of Terraform. For a brace on the next line, Terraform first reports the
+ * missing argument, which is the same error on the same line.
  */
-const OTHER_FIRST: Readonly<Record<string, number>> = { 'odd/brace-on-next-line-excerpt.lock.hcl': 1 }
+const DIAGNOSTIC_INDEX: Readonly<Record<string, number>> = { 'odd/brace-on-next-line-excerpt.lock.hcl': 1 }
 
-/** Lock files as Terraform writes them, by lines alone: another way to read them, for good files only. */
+/** An independent, line-based parser, only for valid lock files as Terraform writes them. */
 function readByLines(text: string) {
   const providers: {
     address: string
@@ -55,21 +55,21 @@ function readByLines(text: string) {
 }
 
 /** The body of a skipped suite runs too. */
-function readVerdicts(): Verdict[] {
+function readReferenceResults(): ReferenceResult[] {
   if (!existsSync(VECTORS_ROOT)) return []
-  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: Verdict[] }).results
+  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
 }
 
-describeVectors('the lock files of the vectors', () => {
-  const results = readVerdicts()
+describeVectors('the lock file test vectors', () => {
+  const results = readReferenceResults()
 
-  it('are all there', () => {
+  it('the vectors include at least 44 lock files, of which at least 8 are invalid', () => {
     expect(results.length).toBeGreaterThanOrEqual(44)
     expect(results.filter(({ rc }) => rc !== 0).length).toBeGreaterThanOrEqual(8)
   })
 
   it.each(results.filter(({ rc }) => rc === 0).map(({ file }) => file))(
-    '%s loads, with all that is in it',
+    'the lock file %s is parsed completely',
     async (file) => {
       const text = readVector(`lockfiles/${file}`)
       const providers = await readLockFile(text, file)
@@ -79,11 +79,15 @@ describeVectors('the lock files of the vectors', () => {
   )
 
   it.each(results.filter(({ rc }) => rc !== 0))(
-    '$file is refused with summary and line',
+    "the lock file $file is rejected with Terraform's error summary and line",
     async ({ file, diagnostics }) => {
-      const refusal = (await read(readVector(`lockfiles/${file}`), file)) as Refusal
-      const expected = diagnostics[OTHER_FIRST[file] ?? 0]
-      expect(refusal).toEqual({ file, line: expected?.line, reason: expect.stringContaining(`${expected?.summary}: `) })
+      const rejection = (await read(readVector(`lockfiles/${file}`), file)) as Rejection
+      const expected = diagnostics[DIAGNOSTIC_INDEX[file] ?? 0]
+      expect(rejection).toEqual({
+        file,
+        line: expected?.line,
+        reason: expect.stringContaining(`${expected?.summary}: `),
+      })
     },
   )
 })
@@ -91,13 +95,13 @@ describeVectors('the lock files of the vectors', () => {
 const block = (lines: string, label = 'registry.terraform.io/hashicorp/aws') => `provider "${label}" {\n${lines}\n}\n`
 
 describe('readLockFile', () => {
-  it('reads a file of nothing, of comments, with a BOM, with CRLF and with every kind of comment', async () => {
+  it('accepts an empty lock file, a BOM, CRLF and every kind of comment', async () => {
     for (const text of ['', '\n\n', '# c\n// d\n/* e\n */\n']) expect(await read(text)).toEqual([])
     const crlf = `\ufeff# c\r\n${block('  version = "1.0.0" # x\r\n  /* y */ hashes = [\r\n    "zh:00",\r\n  ]\r')}`
     expect(await read(crlf)).toMatchObject([{ version: '1.0.0', hashes: ['zh:00'], line: 2 }])
   })
 
-  it('reads escapes, keeps unknown kinds of hashes, and leaves out what comes twice', async () => {
+  it('decodes escapes, keeps unknown hash schemes and removes duplicate hashes', async () => {
     const text = block('version = "1.0.0-\\u0072c.1"\nconstraints = ""\nhashes = ["zh:1", "h9:\\"$${x}", "zh:1"]')
     const hashes = ['zh:1', `h9:"$${'{x}'}`]
     expect(await read(text)).toMatchObject([{ version: '1.0.0-rc.1', constraints: undefined, hashes }])
@@ -133,11 +137,11 @@ describe('readLockFile', () => {
     [1, 'Unclosed configuration block', block('version = "1.0.0"').replace('}', '')],
     [4, 'Missing item separator', block('version = "1.0.0"\nhashes = [ "zh:0"\n"zh:1" ]')],
     [1, 'Argument or block definition required', '<<<<<<< HEAD\n'],
-  ])('refuses, at line %s: %s', async (line, reason, text) => {
+  ])('rejects an invalid lock file at line %s with: %s', async (line, reason, text) => {
     expect(await read(text, 'x.hcl')).toEqual({ file: 'x.hcl', line, reason: expect.stringContaining(reason) })
   })
 
-  it('names file and line in its message, and works on after a refusal', async () => {
+  it('names the file and line in its error, and still works afterward', async () => {
     await expect(readLockFile(block('version = "1"'), 'a/b.hcl')).rejects.toThrow('a/b.hcl:2: Invalid provider version')
     await expect(readLockFile(block('version = "1"'))).rejects.toThrow('.terraform.lock.hcl:2:')
     expect(await readLockFile(block('version = "1.0.0"'))).toHaveLength(1)

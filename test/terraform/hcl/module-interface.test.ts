@@ -4,7 +4,7 @@ import { readModuleInterface } from '../../../src/terraform/hcl/module-interface
 
 const read = (files: Record<string, string | undefined>) => readModuleInterface(new Map(Object.entries(files)))
 
-test('inputs and outputs come from both syntaxes, with overrides applied and the required inputs first', async () => {
+test('module inputs and outputs are read from HCL and JSON, with overrides, required inputs first', async () => {
   const { inputs, outputs, problems } = await read({
     'a_override.tf': 'variable "zones" { default = ["b"] }',
     'variables.tf': `variable "zones" {
@@ -35,7 +35,7 @@ variable "password" {
   expect([outputs, problems]).toEqual([[{ name: 'id', description: '', isSensitive: true }], []])
 })
 
-test('a file that is broken, too large or too deep is named, and the result stays small', async () => {
+test('invalid, oversized and deeply nested files are reported, and the list of inputs stays small', async () => {
   const many = Array.from({ length: 5_000 }, (_, n) => `variable "v${n}" {}`).join('\n')
   const { inputs, problems } = await read({
     'a.tf': `variable "long" { default = [${'1,'.repeat(400_000)}] }`,
@@ -56,7 +56,7 @@ test('a file that is broken, too large or too deep is named, and the result stay
   expect(JSON.stringify(inputs).length).toBeLessThan(100_000)
 })
 
-test('a default is shown as HCL that reads back as the same value', async () => {
+test("a variable's default is shown as HCL that parses back to the same value", async () => {
   const defaultOf = async (files: Record<string, string>) => (await read(files)).inputs[0]?.default
   await fc.assert(
     fc.asyncProperty(fc.jsonValue({ maxDepth: 3 }), async (value) => {

@@ -7,7 +7,6 @@ import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 /** Texts by path. `#{` stands for the start of an interpolation, which the linter rejects in plain strings. */
 export type Files = Readonly<Record<string, string>>
 
-/** The files with real interpolations. */
 export function interpolated(files: Files): Record<string, string> {
   return Object.fromEntries(Object.entries(files).map(([path, text]) => [path, text.replaceAll('#{', '$' + '{')]))
 }
@@ -25,9 +24,9 @@ export function treeOf(files: Files, environment: Files = {}): SourceTree {
 
 /** What `init` needs in one directory of these files. */
 export async function readNeeds(files: Files, path = '', client: Client = 'terraform'): Promise<Needs> {
-  const reading = startReading({ client, defaultOrigin: parseHostname('default.example.test') })
-  await readRoot({ tree: treeOf(files), path }, reading)
-  return reading.needs
+  const scan = startReading({ client, defaultOrigin: parseHostname('default.example.test') })
+  await readRoot({ tree: treeOf(files), path }, scan)
+  return scan.needs
 }
 
 /** Each remote call as `SOURCE` or `SOURCE VERSION`. */
@@ -37,7 +36,7 @@ export function callsOf(needs: Needs): string[] {
   )
 }
 
-/** The needs of each run of `init`. */
+/** The requirements of each run of `init`. */
 export function runsOf(needs: Needs): Needs[] {
   return [needs, ...needs.separate.flatMap(runsOf)]
 }

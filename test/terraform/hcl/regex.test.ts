@@ -45,29 +45,32 @@ const EXPRESSIONS = [
   `,
 ].map((expression) => `jsonencode(try(${expression}, "error"))`)
 
-describe('a regular expression', () => {
+describe('regular expressions in HCL', () => {
   for (const client of ['terraform', 'tofu']) {
-    it.runIf(hasPrograms(client))(`gives the same value or error as in ${client} console`, () => {
-      writeFileSync('main.tf', `locals {\n  all = [${EXPRESSIONS.join(',\n')}]\n}\n`)
-      const output = execFileSync(findPrograms(client)[0] ?? client, ['console'], {
-        input: 'base64encode(jsonencode(local.all))',
-        env: { ...BASE_ENV, CHECKPOINT_DISABLE: '1' },
-        encoding: 'utf8',
-        timeout: 120_000,
-      })
-      const real: string[] = JSON.parse(Buffer.from(JSON.parse(output), 'base64').toString())
-      const results = EXPRESSIONS.map((text, index) => ({ text, ours: resultOf(text), theirs: real[index] }))
-      expect(results.filter(({ ours, theirs }) => ours !== theirs)).toEqual([])
-    })
+    it.runIf(hasPrograms(client))(
+      `regex, regexall, replace and range give the same results as in ${client} console`,
+      () => {
+        writeFileSync('main.tf', `locals {\n  all = [${EXPRESSIONS.join(',\n')}]\n}\n`)
+        const output = execFileSync(findPrograms(client)[0] ?? client, ['console'], {
+          input: 'base64encode(jsonencode(local.all))',
+          env: { ...BASE_ENV, CHECKPOINT_DISABLE: '1' },
+          encoding: 'utf8',
+          timeout: 120_000,
+        })
+        const real: string[] = JSON.parse(Buffer.from(JSON.parse(output), 'base64').toString())
+        const results = EXPRESSIONS.map((text, index) => ({ text, ours: resultOf(text), theirs: real[index] }))
+        expect(results.filter(({ ours, theirs }) => ours !== theirs)).toEqual([])
+      },
+    )
   }
 
-  it('derives the source of a Terragrunt unit from its path', async () => {
+  it('a Terragrunt unit can derive its source from its path with regexall()', async () => {
     const source = '"tfr://example.test/acme/#{regexall("[a-z]+", get_path_from_repo_root())[1]}/aws?version=1.0.0"'
     const files = { 'live/app-01/terragrunt.hcl': `terraform {\n  source = ${source}\n}\n` }
     expect(callsOf(await readNeeds(files, 'live/app-01'))).toEqual(['example.test/acme/app/aws 1.0.0'])
   })
 
-  it('that is invalid is reported without its text, which may be a secret', async () => {
+  it('an invalid pattern is reported without its text, which may be a secret', async () => {
     const needs = await readNeeds({ 'main.tf': 'module "m" {\n  source = regex("(secret", "")\n}\n' })
     expect(problemsOf(needs)).toEqual([
       'main.tf:2: the source of "m" cannot be evaluated: a regular expression is invalid: missing closing )',
@@ -77,23 +80,21 @@ describe('a regular expression', () => {
   it.each([
     ['backtracking', '(a+)+$', `${'a'.repeat(10_000)}b`],
     ['optimizing', `^${Array.from({ length: 490 }, (_, n) => `${String.fromCharCode(0x4e00 + n)}?`).join('')}$`, 'a'],
-  ])('does not block the process by %s', (_, pattern, text) => {
+  ])('a pattern that makes %s expensive does not block the process', (_, pattern, text) => {
     const before = process.threadCpuUsage()
     for (let run = 0; run < 5; run++) expect(resultOf(`can(regex(${quote(pattern)}, ${quote(text)}))`)).toBe(false)
     expect(process.threadCpuUsage(before).user / 1_000).toBeLessThan(1_000)
   })
 
-  it('in each of many blocks does not keep a canceled job running', async () => {
+  it('canceling a scan stops it before the regular expression of the next module block', async () => {
     const job = new AbortController()
-    const reading = startReading({ client: 'tofu', defaultOrigin: parseHostname('example.test'), signal: job.signal })
-    const report = vi.spyOn(reading.needs.problems, 'push').mockImplementation((...problems) => {
+    const scan = startReading({ client: 'tofu', defaultOrigin: parseHostname('example.test'), signal: job.signal })
+    const report = vi.spyOn(scan.needs.problems, 'push').mockImplementation((...problems) => {
       if (problems.length > 0) job.abort(new Error('canceled'))
       return 0
     })
     const blocks = ['a', 'b'].map((name) => `module "${name}" {\n  source = regex("a", "")\n}\n`)
-    await expect(readRoot({ tree: treeOf({ 'main.tf': blocks.join('') }), path: '' }, reading)).rejects.toThrow(
-      'canceled',
-    )
+    await expect(readRoot({ tree: treeOf({ 'main.tf': blocks.join('') }), path: '' }, scan)).rejects.toThrow('canceled')
     expect(report.mock.calls.flat()).toHaveLength(1)
   })
 
@@ -108,7 +109,10 @@ describe('a regular expression', () => {
     ['searches that each read the whole text', 'a*b|a', 'a'.repeat(10_000), '', 'too long'],
     ['many groups', '(a?)'.repeat(500), 'a'.repeat(500), '', 'too long'],
     ['a huge result', '.+', 'a'.repeat(10_000), '$0'.repeat(10_000), 'too large'],
-  ])('with %s is unknown even in try(), because clients may accept it', (_, pattern, text, replacement, reason) => {
-    expect(() => resultOf(`try(replace(${[text, `/${pattern}/`, replacement].map(quote)}), "")`)).toThrow(reason)
-  })
+  ])(
+    'a regular expression with %s is unknown even in try(), because clients may accept it',
+    (_, pattern, text, replacement, reason) => {
+      expect(() => resultOf(`try(replace(${[text, `/${pattern}/`, replacement].map(quote)}), "")`)).toThrow(reason)
+    },
+  )
 })

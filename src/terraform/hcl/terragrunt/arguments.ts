@@ -36,8 +36,8 @@ export class InitArguments {
       const values = isComputed
         ? attempt(() => asList(evaluate(written, layer.scope) ?? []))
         : written.items.map(({ value }) => value)
-      const more = attempt(() => listArguments(new Map(argumentVariablesOf(argumentsOf(block, layer)))))
-      return [values, more].some((words) => words instanceof NotConstant || words.some(isUpgrade))
+      const more = attempt(() => listArguments(new Map(getCliArgsVariables(argumentsOf(block, layer)))))
+      return [values, more].some((args) => args instanceof NotConstant || args.some(isUpgrade))
     })
   }
 
@@ -45,18 +45,18 @@ export class InitArguments {
   variable(name: string, type: VariableType): Value | undefined {
     for (const { settings, layer, block } of this.#settings()) {
       const list = (setting: string) => asList(memberOrNull(settings, setting) ?? []).map(asString)
-      const words = argumentsFor(name, layer, block).flatMap(
-        (word) => /^(--?var(?:-file)?)=(.*)$/s.exec(word)?.slice(1) ?? word,
+      const args = evaluateArguments(name, layer, block).flatMap(
+        (arg) => /^(--?var(?:-file)?)=(.*)$/s.exec(arg)?.slice(1) ?? arg,
       )
       const files = [
         ...list('required_var_files'),
         ...list('optional_var_files').filter((path) => this.#mayExist(path)),
       ]
-      words.push(...files.flatMap((path) => ['-var-file', path]))
-      for (const [index, word] of [...words.entries()].toReversed()) {
-        const flag = words[index - 1]?.replace(/^--/, '-')
-        if (flag === '-var' && word.startsWith(`${name}=`)) return type.read(word.slice(name.length + 1))
-        const member = flag === '-var-file' && readVariableFile(this.#unit.tree.files, this.#resolve(word)).get(name)
+      args.push(...files.flatMap((path) => ['-var-file', path]))
+      for (const [index, arg] of [...args.entries()].toReversed()) {
+        const flag = args[index - 1]?.replace(/^--/, '-')
+        if (flag === '-var' && arg.startsWith(`${name}=`)) return type.read(arg.slice(name.length + 1))
+        const member = flag === '-var-file' && readVariableFile(this.#unit.tree.files, this.#resolve(arg)).get(name)
         if (member) return member()
       }
     }
@@ -74,7 +74,7 @@ export class InitArguments {
 
   /** The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets. @throws NotConstant */
   environment(): ReadonlyMap<string, string> {
-    const added = [...this.#settings()].reverse().flatMap(({ settings }) => argumentVariablesOf(settings))
+    const added = [...this.#settings()].reverse().flatMap(({ settings }) => getCliArgsVariables(settings))
     return new Map([...(this.#unit.tree.files.environment ?? []), ...added])
   }
 
@@ -96,26 +96,21 @@ export class InitArguments {
 }
 
 /** Reports the hooks that name a configuration file and run before `init`, because they may write that file. */
-export function reportHooks({ tree }: Directory, layers: readonly Layer[], reading: Reading): void {
+export function reportHooks({ tree }: Directory, layers: readonly Layer[], scan: Reading): void {
   for (const [type, commands] of Object.entries(EARLY_HOOKS)) {
     for (const { layer, block } of terraformBlocksOf(layers, type)) {
       const command: Expression = block.body.attributes.get('execute')?.value ?? null
       if (!CONFIGURATION_NAME.test(JSON.stringify(command))) continue
       if (!mayRunFor(commands, () => argumentOf(layer, 'commands', block.body))) continue
-      orUnknown(
-        `the hook "${block.labels[0]}"`,
-        originAt({ tree, path: layer.path }, block.line, reading),
-        reading,
-        () => {
-          throw new NotConstant('it may change configuration files before init, and commands are never run')
-        },
-      )
+      orUnknown(`the hook "${block.labels[0]}"`, originAt({ tree, path: layer.path }, block.line, scan), scan, () => {
+        throw new NotConstant('it may change configuration files before init, and commands are never run')
+      })
     }
   }
 }
 
-/** The `arguments` of a block. One whose literal beginning shows that it cannot set `variable` is not evaluated further. */
-function argumentsFor(variable: string, layer: Layer, { body }: HclBlock): string[] {
+/** The `arguments` of a block. An argument is not evaluated if its literal prefix cannot set `variable`. */
+function evaluateArguments(variable: string, layer: Layer, { body }: HclBlock): string[] {
   const { expression, scope } = findDefinition({
     expression: body.attributes.get('arguments')?.value ?? null,
     scope: layer.scope,
@@ -130,7 +125,7 @@ function argumentsFor(variable: string, layer: Layer, { body }: HclBlock): strin
   })
 }
 
-function argumentVariablesOf(settings: Value): [string, string][] {
+function getCliArgsVariables(settings: Value): [string, string][] {
   return ARGUMENT_VARIABLES.flatMap((name) => {
     const value = memberOrNull(memberOrNull(settings, 'env_vars'), name)
     return value === null ? [] : [[name, asString(value)]]

@@ -4,7 +4,7 @@ import { type Expression, isKind } from '../hcl-body.ts'
 import { asBoolean, attempt, NotConstant, type Value } from '../value.ts'
 
 /**
- * One way in which the unknown conditions of a unit can turn out. Conditions about the same value agree with each other:
+ * One combination of outcomes for the unknown conditions of a unit. Conditions about the same value are consistent:
  * once `local.stage == "test"` is assumed, `local.stage == "live"` is false.
  */
 export class Assumptions {
@@ -20,7 +20,7 @@ export class Assumptions {
     this.#choices = [...choices]
   }
 
-  /** The next way to try, after this one was used; undefined if it was the last. */
+  /** The next combination to try after this one was used, or undefined if this was the last. */
   next(): Assumptions | undefined {
     const last = this.#choices.lastIndexOf(true)
     return last < 0 ? undefined : new Assumptions([...this.#choices.slice(0, last), false])

@@ -10,15 +10,15 @@ import { Outline, type Position } from './outline.ts'
 /** Stands for an unknown value. No scope has this name, so whatever refers to the value is unknown too. */
 const UNKNOWN = 'generated_value'
 const UNKNOWN_IN_STRING = `\${${UNKNOWN}}`
-/** Among settings, a line that may be one of the arguments that count. `\0` stands for an interpolation. */
-const MAY_COUNT = /(?:^|\n)[ \t]*(?:\0|(?:version|alias|provider)\b)/
+/** Among settings, a line that may be an argument that affects `init`. `\0` stands for an interpolation. */
+const MAY_AFFECT_INIT = /(?:^|\n)[ \t]*(?:\0|(?:version|alias|provider)\b)/
 /** The paths of members in the JSON syntax that cannot affect `init`. */
 const JSON_SETTING =
   /^\/(?:provider\/[^/]+\/(?!version$|alias$)|(?:resource|data|ephemeral|action)\/[^/]+\/[^/]+\/(?!provider$)|terraform\/(?!required_providers)|output\/)/
 
 /**
- * Generates the contents of a file as far as they can affect `init`. The rest is not evaluated: it is often unknown, and
- * evaluating it would send the files that hold its secrets to the mirror.
+ * Generates only the parts of a file that can affect `init`. The rest is often unknown, and evaluating it would send
+ * the files that hold its secrets to the mirror.
  */
 export class GeneratedContents {
   /** Undefined in the JSON syntax, which has `json` instead. */
@@ -52,8 +52,8 @@ export class GeneratedContents {
       const position = this.#positionOf(expression)
       if (position === 'name') this.#append(`name${++this.#names}`)
       else if (position === 'value') this.outline?.defer(() => this.#evaluateLater(part))
-      else if (position === 'needed' || MAY_COUNT.test(metered(() => sketch(expression)))) {
-        const parts = attempt(() => this.#partsOf(findDefinition(part)))
+      else if (position === 'needed' || MAY_AFFECT_INIT.test(metered(() => collectLiteralText(expression)))) {
+        const parts = attempt(() => this.#splitIntoParts(findDefinition(part)))
         if (!(parts instanceof NotConstant)) for (const each of parts) this.#write(each)
         else if (position === 'needed') this.#appendUnknown(parts)
       }
@@ -64,12 +64,16 @@ export class GeneratedContents {
     if (this.outline === undefined) return 'needed'
     const { position, endsWithLine } = this.outline
     // A directive may begin in one statement or comment, and contain the next ones.
-    const hasStatements = position === 'value' && endsWithLine && /\n[ \t]*\S/.test(metered(() => sketch(expression)))
+    const hasStatements =
+      position === 'value' && endsWithLine && /\n[ \t]*\S/.test(metered(() => collectLiteralText(expression)))
     return hasStatements ? 'needed' : position
   }
 
-  /** Splits a text into its parts, so that an unknown part costs nothing else. @throws NotConstant */
-  #partsOf({ expression, scope }: Definition): Definition[] {
+  /**
+   * Splits a text into parts, so that an unknown part does not affect the others.
+   * @throws NotConstant
+   */
+  #splitIntoParts({ expression, scope }: Definition): Definition[] {
     const only = (part: Expression) => [{ expression: part, scope }]
     if (isKind(expression, 'template')) return only(expression)
     if (isKind(expression, 'condition'))
@@ -84,12 +88,12 @@ export class GeneratedContents {
       if (/^(?:trimspace|chomp|indent)$/.test(name)) return only(args.at(-1) ?? null)
       if (name === 'jsonencode' && !this.outline) return only(this.#encode(() => evaluate(first, scope), ''))
     }
-    const items = name === 'join' && args.length === 2 ? this.#itemsOf({ expression: second, scope }) : undefined
+    const items = name === 'join' && args.length === 2 ? this.#listItems({ expression: second, scope }) : undefined
     return items?.flatMap((item) => [...only(first), item]).slice(1) ?? only(asString(evaluate(expression, scope)))
   }
 
   /** The items of a list, if its expression shows them. */
-  #itemsOf(list: Definition): Definition[] | undefined {
+  #listItems(list: Definition): Definition[] | undefined {
     const { expression, scope } = findDefinition(list)
     if (isKind(expression, 'list')) return expression.items.map(({ value }) => ({ expression: value, scope }))
     if (!isKind(expression, 'for') || expression.key !== undefined) return undefined
@@ -151,10 +155,10 @@ export class GeneratedContents {
 }
 
 /** All the text that a part of a template has in any of its branches, with `\0` for each interpolation. */
-function sketch(part: Expression): string {
+function collectLiteralText(part: Expression): string {
   if (typeof part === 'string') return part
-  if (isKind(part, 'template')) return part.parts.map(sketch).join('')
-  if (isKind(part, 'condition')) return `${sketch(part.yes)}\n${sketch(part.no)}`
+  if (isKind(part, 'template')) return part.parts.map(collectLiteralText).join('')
+  if (isKind(part, 'condition')) return `${collectLiteralText(part.yes)}\n${collectLiteralText(part.no)}`
   const [, loop = null] = isKind(part, 'call') && part.name === 'join' ? part.args : []
-  return isKind(loop, 'for') ? sketch(loop.value) : '\0'
+  return isKind(loop, 'for') ? collectLiteralText(loop.value) : '\0'
 }

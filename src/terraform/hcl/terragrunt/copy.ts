@@ -20,8 +20,8 @@ export interface CopyParts {
 }
 
 /**
- * The directory of the module after Terragrunt has copied the unit over it and generated its files. It lists only generated
- * variable files: the others must be read where they are, which keeps track of the values to send to the mirror.
+ * The module's directory after Terragrunt has copied the unit over it and generated its files. It lists variable files
+ * only if they are generated. Read the others in their own tree, which tracks the values to send to the mirror.
  */
 export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Directory {
   const { files } = module.tree
@@ -95,20 +95,21 @@ export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Di
   return { tree, path: module.path }
 }
 
-/** Tells whether `exclude_from_copy` matches a path or a directory above it. Reports patterns that cannot be evaluated. */
+/**
+ * Returns a test for whether `exclude_from_copy` matches a path or one of its parents. Reports patterns that cannot be
+ * evaluated.
+ */
 export function readExclusions(
   { tree }: Directory,
   layers: readonly Layer[],
-  reading: Reading,
+  scan: Reading,
 ): (path: string) => boolean {
   const blocks = layers.flatMap((layer) => blocksOf(layer.body, 'terraform').map((block) => ({ layer, block })))
   // In a shallow merge, Terragrunt keeps the list of the included file even if that has none.
   const merged = blocks.filter((_, index) => blocks.slice(0, index).every(({ layer }) => layer.isDeep))
   const patterns = merged.flatMap(({ layer, block }) => {
     const read = () => asList(argumentOf(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
-    return (
-      orUnknown('exclude_from_copy', originAt({ tree, path: layer.path }, block.line, reading), reading, read) ?? []
-    )
+    return orUnknown('exclude_from_copy', originAt({ tree, path: layer.path }, block.line, scan), scan, read) ?? []
   })
   // Unlike those of Node.js, Terragrunt's wildcards match a leading dot.
   const matches = (path: string, pattern: string) =>

@@ -17,7 +17,7 @@ export interface TerragruntContext {
   readonly visible: SourceTree
   /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
   readonly original: string
-  /** What the stack gives the unit. */
+  /** The `values` that the stack passes to the unit. */
   readonly values: () => Value
   /** True in a file that the unit includes. */
   readonly isIncluded?: boolean
@@ -30,7 +30,7 @@ interface CallingFile {
   readonly readConfig: (path: string, fallback: Value | undefined) => Value
 }
 
-/** Terragrunt's own functions, as far as they have no side effects. */
+/** The functions of Terragrunt that have no side effects. */
 export function terragruntFunctions(context: TerragruntContext, file: CallingFile): Functions {
   const { directory, original } = context
   const { tree } = directory
@@ -40,7 +40,7 @@ export function terragruntFunctions(context: TerragruntContext, file: CallingFil
   return {
     abspath: (path) => posix.resolve(own, asString(path)),
     find_in_parent_folders: (name = '', fallback) =>
-      findAbove(context, asString(name) || 'terragrunt.hcl') ??
+      findInParentDirectories(context, asString(name) || 'terragrunt.hcl') ??
       fallback ??
       fail('find_in_parent_folders() does not find its file', MISSING_FILE),
     get_env(name, fallback) {
@@ -87,7 +87,10 @@ export function terragruntFunctions(context: TerragruntContext, file: CallingFil
   }
 }
 
-function findAbove({ directory: { tree, path }, visible }: TerragruntContext, name: string): string | undefined {
+function findInParentDirectories(
+  { directory: { tree, path }, visible }: TerragruntContext,
+  name: string,
+): string | undefined {
   let isCertain = true
   for (let directory = tree.absolute(path); directory !== posix.dirname(directory); ) {
     directory = posix.dirname(directory)

@@ -16,13 +16,13 @@ export interface GeneratedFile {
   readonly label: string
   /** `yield` keeps an existing file with the same path. */
   readonly action: 'write' | 'yield' | 'remove'
-  /** Of the text that was generated in advance. */
+  /** The length of the text that was generated in advance. */
   readonly length?: number
   readonly read: () => string | undefined
   /** Undefined if `read` has the text to parse. @throws FileFault */
   readonly syntax?: () => HclBody | undefined
-  /** Reports the value that could not be generated, if there is one. Such a file is not to blame for its faults. */
-  readonly doubt?: () => (Problem & Origin) | undefined
+  /** Returns a problem if a value could not be generated. That problem replaces the file's own errors. */
+  readonly unknownValueProblem?: () => (Problem & Origin) | undefined
 }
 
 /** The generated files for one outcome of the unknown conditions, by their paths from the directory of the module. */
@@ -35,20 +35,20 @@ interface Block {
 }
 
 const MAX_OUTCOMES = 64
-/** Of all files and outcomes of a unit, which stay in memory until its module is fetched. */
+/** The total for all files and outcomes of a unit, which stay in memory until its module is fetched. */
 const MAX_TOTAL_LENGTH = 8_000_000
 
-/** Generates the files of a unit once for each way in which the conditions that cannot be evaluated can turn out. */
+/** Generates the files of a unit once for each possible outcome of the conditions that cannot be evaluated. */
 export async function generateFiles(
   unit: Directory,
   layers: readonly Layer[],
-  reading: Reading,
+  scan: Reading,
 ): Promise<GeneratedFiles[]> {
   const blocks = new Map<string, Block>()
   for (const layer of layers) {
-    const at = (line = 1) => originAt({ ...unit, path: layer.path }, line, reading)
+    const at = (line = 1) => originAt({ ...unit, path: layer.path }, line, scan)
     const attribute = at(layer.body.attributes.get('generate')?.line)
-    const found = orUnknown('the generate attribute', attribute, reading, () => generateSettingsOf(layer)) ?? []
+    const found = orUnknown('the generate attribute', attribute, scan, () => generateSettingsOf(layer)) ?? []
     for (const { label, line, settings } of found)
       blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }
@@ -59,27 +59,30 @@ export async function generateFiles(
   for (let assumptions: Assumptions | undefined = new Assumptions(); assumptions; assumptions = assumptions.next()) {
     if (uncertain !== undefined && outcomes.length === MAX_OUTCOMES) {
       const reason = `${uncertain.reason}, and its conditions have more than ${MAX_OUTCOMES} outcomes`
-      reading.needs.problems.push({ ...uncertain, reason })
+      scan.needs.problems.push({ ...uncertain, reason })
       break
     }
     const files = new Map(backend)
     const assumed = assumptions
     for (const block of blocks.values()) {
-      orUnknown(block.what, block.origin, reading, () => {
+      orUnknown(block.what, block.origin, scan, () => {
         if (length > MAX_TOTAL_LENGTH) throw new NotConstant('the generated files of its unit are too large')
-        const [path, file] = generateFile(block, unit, assumed, reading) ?? []
+        const [path, file] = generateFile(block, unit, assumed, scan) ?? []
         length += file?.length ?? 0
         if (path !== undefined && file !== undefined) files.set(path, file)
       })
       if (assumed.cause !== undefined) uncertain ??= unknownProblem(block.what, block.origin, assumed.cause)
-      await pause(reading)
+      await pause(scan)
     }
     outcomes.push(files)
   }
   return outcomes
 }
 
-/** `remote_state` writes only a backend, but may do that over a file of the module. If that is unknown, the file is read. */
+/**
+ * `remote_state` writes only a backend, but may overwrite a file of the module. If it is unknown whether it does, the
+ * module's file is read.
+ */
 function generateBackend(layers: readonly Layer[]): [string, GeneratedFile][] {
   const path = attempt(() => {
     const settings = memberOrNull(findSetting(layers, 'remote_state'), 'generate')
@@ -130,7 +133,7 @@ function generateFile(
   if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
   const contents = new GeneratedContents(setting('contents'), syntax, assumptions)
   if (contents.gap !== undefined) needs.problems.push(unknownProblem(what, origin, contents.gap))
-  const doubt = () => contents.unknown && unknownProblem(what, origin, contents.gap ?? contents.unknown)
+  const unknownValueProblem = () => contents.unknown && unknownProblem(what, origin, contents.gap ?? contents.unknown)
   return [
     path,
     {
@@ -139,7 +142,7 @@ function generateFile(
       length: contents.length,
       read: () => contents.json,
       syntax: () => contents.outline?.parse(),
-      doubt,
+      unknownValueProblem,
     },
   ]
 }

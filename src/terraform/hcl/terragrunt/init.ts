@@ -24,39 +24,39 @@ export class UnitInit {
   readonly #isExcluded: (path: string) => boolean
   readonly #outcomes: readonly GeneratedFiles[]
 
-  /** Call this before the module is fetched, so that a reading which fetches nothing opens the same files. */
-  static async prepare(unit: Directory, layers: readonly Layer[], visible: VisibleFiles, reading: Reading) {
-    return new UnitInit(unit, layers, visible, reading, await generateFiles(unit, layers, reading))
+  /** Call this before the module is fetched, so that a scan that fetches nothing opens the same files. */
+  static async prepare(unit: Directory, layers: readonly Layer[], visible: VisibleFiles, scan: Reading) {
+    return new UnitInit(unit, layers, visible, scan, await generateFiles(unit, layers, scan))
   }
 
   private constructor(
     unit: Directory,
     layers: readonly Layer[],
     visible: VisibleFiles,
-    reading: Reading,
+    scan: Reading,
     outcomes: readonly GeneratedFiles[],
   ) {
     this.#unit = unit
     this.#layers = layers
     this.#arguments = new InitArguments({ tree: visible.tree, path: unit.path }, layers)
     this.#upgrades = this.#arguments.upgrades
-    this.#isExcluded = readExclusions(unit, layers, reading)
+    this.#isExcluded = readExclusions(unit, layers, scan)
     this.#outcomes = outcomes
   }
 
   /**
-   * Reads the module with the files of the unit, once for each outcome of unknown conditions. `subdirectory` is the part of a
-   * local source after `//`, and undefined for a fetched one.
+   * Reads the module with the unit's files, once for each outcome of unknown conditions. `subdirectory` is the part of
+   * a local source after `//`, and undefined for a remote source.
    */
-  async read(module: Directory, reading: Reading, subdirectory?: string): Promise<void> {
+  async read(module: Directory, scan: Reading, subdirectory?: string): Promise<void> {
     const all: Needs[] = []
-    for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, reading, subdirectory))
-    // An outcome that the client would reject is not the real one, unless that goes for all of them.
-    const faultsOf = ({ problems }: Needs) => problems.filter(({ kind }) => kind !== 'unknown').length
-    const fewest = Math.min(...all.map(faultsOf))
+    for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, scan, subdirectory))
+    // Discard outcomes that the client would reject, unless it would reject all of them.
+    const countFaults = ({ problems }: Needs) => problems.filter(({ kind }) => kind !== 'unknown').length
+    const fewest = Math.min(...all.map(countFaults))
     const isSeparate = all.length > 1 || this.#ignoresOwnLock()
-    for (const { providers, locked, calls, problems, called } of all.filter((each) => faultsOf(each) === fewest)) {
-      const { needs } = isSeparate ? readSeparately(reading) : reading
+    for (const { providers, locked, calls, problems, called } of all.filter((each) => countFaults(each) === fewest)) {
+      const { needs } = isSeparate ? readSeparately(scan) : scan
       needs.providers.push(...providers)
       needs.locked.push(...locked)
       needs.calls.push(...calls)
@@ -70,21 +70,16 @@ export class UnitInit {
   }
 
   /** Reads the unit over an empty module, so that the files that it calls are sent before its real module is known. */
-  async openOwnFiles(reading: Reading): Promise<void> {
-    const needs = { ...new Needs(), called: reading.needs.called }
-    await this.read({ tree: new SourceTree(filesInMemory(new Map())), path: '' }, { ...reading, needs })
+  async openOwnFiles(scan: Reading): Promise<void> {
+    const needs = { ...new Needs(), called: scan.needs.called }
+    await this.read({ tree: new SourceTree(filesInMemory(new Map())), path: '' }, { ...scan, needs })
   }
 
   #ignoresOwnLock(): boolean {
     return this.#upgrades || this.#isExcluded(LOCK_FILE) || this.#outcomes.some((files) => files.has(LOCK_FILE))
   }
 
-  async #readCopy(
-    module: Directory,
-    generated: GeneratedFiles,
-    reading: Reading,
-    subdirectory?: string,
-  ): Promise<Needs> {
+  async #readCopy(module: Directory, generated: GeneratedFiles, scan: Reading, subdirectory?: string): Promise<Needs> {
     const unit = this.#unit
     const isExcluded = (path: string, from: 'unit' | 'module') => {
       if (path === LOCK_FILE && this.#upgrades) return true
@@ -103,41 +98,41 @@ export class UnitInit {
     )
     const { environment } = unit.tree.files
     const forced: TypedInputs = (name, type) => {
-      const weaker = () => {
+      const lowerPrecedence = () => {
         const argument = findVariableArgument(name, this.#arguments.environment())
         return argument === undefined ? inFiles(name) : type.read(argument)
       }
-      const value = attempt(() => this.#arguments.variable(name, type) ?? weaker())
+      const value = attempt(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
       if (!(value instanceof NotConstant)) return value
       // Not `TF_VAR_…`: arguments and variable files override that.
-      const stated = findVariableArgument(name, environment)
+      const declared = findVariableArgument(name, environment)
       const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
-      if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
-      return type.read(stated)
+      if (declared === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
+      return type.read(declared)
     }
-    const { called } = reading.needs
-    const needs: Needs = { ...reading.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }
-    await readRootModule(copy, { ...reading, needs }, given, forced)
+    const { called } = scan.needs
+    const needs: Needs = { ...scan.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }
+    await readRootModule(copy, { ...scan, needs }, given, forced)
     // Generated files cannot reach the repository by a relative path, so they use an absolute one.
     for (const { source, follow, version, ...origin } of needs.calls) {
       if (!posix.isAbsolute(source)) continue
       const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
       await followCall(
         { from: unit, source: relative, version, origin },
-        { ...reading, needs: { ...needs, called } },
+        { ...scan, needs: { ...needs, called } },
         follow,
       )
     }
     const calls = needs.calls.filter(({ source }) => !posix.isAbsolute(source))
     const problems = needs.problems.map((problem) => {
       const file = [...generated.values()].find(({ label }) => label === problem.file)
-      return (problem.kind !== 'unknown' && file?.doubt?.()) || problem
+      return (problem.kind !== 'unknown' && file?.unknownValueProblem?.()) || problem
     })
     return { ...needs, calls, problems }
   }
 }
 
-/** The mirror gets the variable files of a directory as one, so it cannot tell which directory has the last word. */
+/** The mirror gets the variable files of a directory merged, so it cannot know which directory takes precedence. */
 async function readVariableFiles(directories: readonly VariableSource[]): Promise<Inputs> {
   const all: VariableFiles[] = []
   for (const each of directories) all.push(VariableFiles.of(each, (await each.tree.files.list(each.path)) ?? []))

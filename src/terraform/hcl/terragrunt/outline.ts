@@ -16,7 +16,7 @@ export type Position = 'needed' | 'settings' | 'name' | 'value'
 
 const ARGUMENTS = /^[^{]*$/
 const PROVIDER_ARGUMENT = /^provider\b/
-/** The statements that count, by the type of their block. Nothing counts in other blocks. */
+/** The statements that affect `init`, by the type of their block. Other blocks are ignored. */
 const KEPT: ReadonlyMap<string, RegExp> = new Map(
   Object.entries({
     terraform: /^required_providers\b/,
@@ -44,9 +44,12 @@ const CLOSERS: ReadonlyMap<string, string> = new Map(
 const MAX_HEAD_LENGTH = 200
 const DEFERRED = 'deferred:'
 
-type Piece = string | (() => string)
+type Chunk = string | (() => string)
 
-/** Takes the text of a generated file piece by piece, and keeps the statements that can affect `init`, on their lines. */
+/**
+ * Receives a generated file in chunks, and keeps only the statements that can affect `init`. Line numbers are
+ * preserved.
+ */
 export class Outline {
   #text = ''
   /** The types of the open blocks. */
@@ -55,11 +58,11 @@ export class Outline {
   readonly #closers: string[] = []
   /** The beginning of the statement, without comments. */
   #head = ''
-  #statement: Piece[] = []
+  #statement: Chunk[] = []
   /** The index in `#statement` after the equals sign. */
   #valueAt: number | undefined
   #line = ''
-  readonly #deferred: Piece[][] = []
+  readonly #deferred: Chunk[][] = []
 
   get position(): Position {
     const block = this.#blocks.at(-1)
@@ -144,13 +147,13 @@ export class Outline {
   }
 
   #endStatement(): void {
-    const pieces = this.#statement
-    const text = pieces.filter((piece) => typeof piece === 'string').join('')
+    const chunks = this.#statement
+    const text = chunks.filter((chunk) => typeof chunk === 'string').join('')
     const lineBreaks = text.replace(/[^\n]+/g, '')
     if (!this.#isKept(this.#head.replace(/=.*/s, ''))) this.#text += lineBreaks
-    else if (pieces.every((piece) => typeof piece === 'string')) this.#text += text
+    else if (chunks.every((chunk) => typeof chunk === 'string')) this.#text += text
     else {
-      const index = this.#deferred.push(pieces.slice(this.#valueAt)) - 1
+      const index = this.#deferred.push(chunks.slice(this.#valueAt)) - 1
       this.#text += `${this.#head.replace(/=.*/s, '')}= ([${lineBreaks}"${DEFERRED}", ${index}])`
     }
     this.#statement = []
@@ -162,8 +165,8 @@ export class Outline {
   #bind({ attributes, blocks }: HclBody): HclBody {
     const bound = (value: Expression): Expression => {
       const [marker, index] = isKind(value, 'list') ? value.items.map((item) => item.value) : []
-      const pieces = marker === DEFERRED ? this.#deferred[Number(index)] : undefined
-      return pieces === undefined ? value : { kind: 'deferred', generate: () => parseValue(pieces) }
+      const chunks = marker === DEFERRED ? this.#deferred[Number(index)] : undefined
+      return chunks === undefined ? value : { kind: 'deferred', generate: () => parseValue(chunks) }
     }
     return {
       attributes: new Map(Array.from(attributes, ([name, item]) => [name, { ...item, value: bound(item.value) }])),
@@ -173,8 +176,8 @@ export class Outline {
 }
 
 /** Parses the text of one expression. @throws NotConstant */
-function parseValue(pieces: readonly Piece[]): Expression {
-  const text = joinWithinLimit(pieces.map((piece) => (typeof piece === 'string' ? piece : piece())))
+function parseValue(chunks: readonly Chunk[]): Expression {
+  const text = joinWithinLimit(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
   try {
     return parseExpression(`${text}\n`)
   } catch (error) {

@@ -2,10 +2,13 @@ import { filesInMemory, type SourceFiles, SourceTree } from '../source-tree.ts'
 import { NotConstant, type ObjectValue } from '../value.ts'
 import { VariableFiles } from '../variable-files.ts'
 
-/** Follows the path of a variable file in the name of its redacted form. */
+/** Appended to the path of a variable file to name its redacted form. */
 const REDACTED = '.redacted'
 
-/** A variable file that a Terragrunt file names. It often holds secrets, so the mirror gets only the values that are used. */
+/**
+ * A variable file that a Terragrunt file refers to. It often holds secrets, so the mirror gets only the values that are
+ * used.
+ */
 export class NamedVariableFile {
   readonly #path: string
   readonly #variables: VariableFiles

@@ -1,8 +1,8 @@
 import { type Directory, parentOf, SourceTree } from '../source-tree.ts'
 
 /**
- * The files that the functions of a unit or stack see. The command sends the files that it needs itself, but it fetches no
- * module. So a file that the mirror only reads after a fetch may exist without having been sent.
+ * The files that the functions of a unit or stack can see. The command sends only the files that it reads itself, and
+ * it fetches no modules. A file that the mirror first reads after a fetch may therefore exist without having been sent.
  */
 export class VisibleFiles {
   readonly tree: SourceTree
@@ -18,16 +18,16 @@ export class VisibleFiles {
       isInStack &&
       path.endsWith('.hcl') &&
       `${tree.absolute(directory)}/`.startsWith(tree.absolute(parentOf(path)).replace(/\/?$/, '/'))
-    const wasSent = (asked: Set<string>, path: string) => {
-      if (!this.#isClosed) asked.add(path)
-      return asked.has(path) || isShared(path)
+    const wasSent = (requested: Set<string>, path: string) => {
+      if (!this.#isClosed) requested.add(path)
+      return requested.has(path) || isShared(path)
     }
-    const [sought, opened] = [new Set<string>(), new Set<string>()]
+    const [checked, opened] = [new Set<string>(), new Set<string>()]
     this.#isClosed = isFetched
     this.tree = new SourceTree({
       ...files,
-      exists: (path) => (wasSent(sought, path) ? files.exists?.(path) : files.exists?.(path) || undefined),
-      // A file whose existence alone mattered to the command is sent empty.
+      exists: (path) => (wasSent(checked, path) ? files.exists?.(path) : files.exists?.(path) || undefined),
+      // If the command only checked that a file exists, it sends that file empty.
       read: (path) => (wasSent(opened, path) ? files.read(path) : files.read(path) || undefined),
     })
   }

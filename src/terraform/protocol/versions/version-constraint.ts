@@ -10,19 +10,19 @@ import {
 } from './version.ts'
 
 /**
- * Which versions are wanted: `~> 5.0`, `>= 1.0, < 2`. Terraform reads and applies constraints of providers and of
- * modules by two libraries (apparentlymart/go-versions and hashicorp/go-version), which do not quite agree:
+ * A constraint such as `~> 5.0` or `>= 1.0, < 2`. Terraform uses apparentlymart/go-versions for providers and
+ * hashicorp/go-version for modules, and the two libraries differ:
  *
  * | | providers | modules |
  * |---|---|---|
- * | `v1.2.3`, `1.2.3.4`, `1.2.3rc1`, several spaces after the operator | refused | taken |
- * | `1.2.3` and a version `1.2.3+build` | another version | that version |
- * | `~> 1` | before 2.0.0 | without end |
- * | `~> 1.2.3-rc.1` | 1.2.3-rc.1 and later within 1.2, of releases | pre-releases only |
- * | a pre-release that one exact constraint names, together with `>= 1.0` | taken | refused |
+ * | `v1.2.3`, `1.2.3.4`, `1.2.3rc1`, several spaces after the operator | rejected | accepted |
+ * | `1.2.3` and a version `1.2.3+build` | no match | match |
+ * | `~> 1` | before 2.0.0 | no upper bound |
+ * | `~> 1.2.3-rc.1` | releases from 1.2.3-rc.1 within 1.2 | pre-releases only |
+ * | a pre-release that one exact constraint names, together with `>= 1.0` | accepted | rejected |
  *
- * So a constraint knows whose it is. To Terraform 1.11 a pre-release of a module is named by its bare version alone;
- * here by `= 1.2.3-rc.1` too, as later clients have it.
+ * Each constraint therefore records which rules apply. Terraform 1.11 selects a module's pre-release only by its bare
+ * version. Like later clients, this code also accepts `= 1.2.3-rc.1`.
  */
 export interface VersionConstraint {
   /** A version must meet all of them. */
@@ -38,7 +38,7 @@ type Operator = '=' | '!=' | '>' | '>=' | '<' | '<=' | '~>'
 interface Term {
   readonly operator: Operator
   readonly boundary: Version
-  /** The first version that `~>` leaves out; undefined if it has no end. */
+  /** The exclusive upper bound of `~>`, if it has one. */
   readonly limit: Version | undefined
   readonly owner: Owner
 }
@@ -47,7 +47,7 @@ const MAX_LENGTH = 2_048
 /** Operators and versions as both libraries split them; the text between them is checked later. */
 const TERM = /^(?<operator>[=!<>~]*)(?<space>[\t\n\f\r ]*)(?<prefix>v?)(?<version>[0-9][0-9A-Za-z.+~-]*)$/
 const OPERATORS: ReadonlySet<string> = new Set<Operator>(['=', '!=', '>', '>=', '<', '<=', '~>'])
-const MEANT: ReadonlyMap<string, Operator> = new Map([
+const OPERATOR_SUGGESTIONS: ReadonlyMap<string, Operator> = new Map([
   ['=>', '>='],
   ['=<', '<='],
   ['==', '='],
@@ -57,7 +57,7 @@ const MEANT: ReadonlyMap<string, Operator> = new Map([
 /** Both libraries store a number in 63 bits. */
 const MAX_NUMBER = 2n ** 63n - 1n
 
-/** Lets every release in: what no `version` at all means. */
+/** Matches every release, like an omitted `version`. */
 export const ANY_VERSION: VersionConstraint = { [termsOfConstraint]: [] }
 
 /**
@@ -77,14 +77,13 @@ export function parseModuleVersionConstraint(text: string): VersionConstraint {
   return parseList(text, 'module')
 }
 
-/** Whether the version is wanted. A pre-release is wanted only by an exact constraint. */
+/** A pre-release satisfies only a constraint that names it exactly. */
 export function satisfies(version: Version, constraint: VersionConstraint): boolean {
   const terms = constraint[termsOfConstraint]
   if (isPrerelease(version) && !terms.some((term) => term.operator === '=' && version === term.boundary)) return false
   return terms.every((term) => meets(version, term))
 }
 
-/** What both want. */
 export function intersect(a: VersionConstraint, b: VersionConstraint): VersionConstraint {
   const terms = [...a[termsOfConstraint], ...b[termsOfConstraint]]
   return { [termsOfConstraint]: [...new Map(terms.map((term) => [`${term.owner} ${format(term)}`, term])).values()] }
@@ -100,7 +99,7 @@ export function newestMatching(versions: Iterable<Version>, constraint: VersionC
   return newest
 }
 
-/** The module version that Terraform would choose. Of versions with equal precedence, that is the first one in the list. */
+/** The module version that Terraform would choose. Among versions of equal precedence, the first one wins. */
 export function newestMatchingModule(versions: Iterable<Version>, constraint: VersionConstraint): Version | undefined {
   let newest: Version | undefined
   for (const version of versions) {
@@ -110,7 +109,7 @@ export function newestMatchingModule(versions: Iterable<Version>, constraint: Ve
   return newest
 }
 
-/** The lowest of all conceivable versions that satisfies the constraint. Undefined if its parts contradict each other. */
+/** The lowest conceivable version that satisfies the constraint. Undefined if its terms contradict each other. */
 export function lowestMatching(constraint: VersionConstraint): Version | undefined {
   const candidates = constraint[termsOfConstraint].flatMap(({ boundary }) => {
     const [major = 0n, minor = 0n, patch = 0n] = coreOf(boundary)
@@ -139,7 +138,7 @@ export function formatVersionConstraint(constraint: VersionConstraint): string {
   return [...new Set(terms.map(format))].join(', ')
 }
 
-/** Terraform's own order of parts that name one version; `~>` by what it fixes. */
+/** Terraform's order for terms with the same version. `~>` is ordered by the number that may vary. */
 const PRINT_ORDER: readonly string[] = ['>', '>=', '=', '~> patch', '~> minor', '<=', '<', '!=']
 
 function rank(term: Term): string {
@@ -159,15 +158,15 @@ function parseList(text: string, owner: Owner): VersionConstraint {
   return { [termsOfConstraint]: terms }
 }
 
-/** The part, or why it is none. */
+/** Returns the term, or the reason why it is invalid. */
 function parseTerm(text: string, owner: Owner): Term | string {
   if (text === '') return 'a part is empty'
   const groups = TERM.exec(text)?.groups
   if (groups === undefined) return `${quote(text)} is not an operator and a version such as ~> 1.2`
   const { operator = '', space = '', prefix = '', version = '' } = groups
   if (operator !== '' && !OPERATORS.has(operator)) {
-    const meant = MEANT.get(operator)
-    return `${quote(operator)} is not an operator${meant === undefined ? '' : `; did you mean ${quote(meant)}?`}`
+    const suggestion = OPERATOR_SUGGESTIONS.get(operator)
+    return `${quote(operator)} is not an operator${suggestion === undefined ? '' : `; did you mean ${quote(suggestion)}?`}`
   }
   if (owner === 'provider' && prefix !== '') return `the version in ${quote(text)} must not begin with v`
   if (owner === 'provider' && !['', ' '].includes(space))
@@ -178,13 +177,13 @@ function parseTerm(text: string, owner: Owner): Term | string {
   if (isTooLarge(boundary)) return `${quote(version)} has a number that is too large`
   if (operator !== '~>') return { operator: (operator || '=') as Operator, boundary, limit: undefined, owner }
   const count = version.split(/[^\d.]/, 1)[0]?.split('.').length ?? 0
-  // To go-version `~> 1` fixes no number.
+  // In go-version, `~> 1` has no upper bound.
   if (owner === 'module' && count === 1) return { operator: '>=', boundary, limit: undefined, owner }
-  return { operator: '~>', boundary, limit: limitOf(boundary, count), owner }
+  return { operator: '~>', boundary, limit: getUpperBound(boundary, count), owner }
 }
 
 /** `~> 1.2` and `~> 1` go up to the next major version, `~> 1.2.3` to the next minor one. */
-function limitOf(boundary: Version, count: number): Version {
+function getUpperBound(boundary: Version, count: number): Version {
   const lastFixed = Math.max(0, count - 2)
   const core = coreOf(boundary).map((number, index) =>
     index < lastFixed ? number : index > lastFixed ? 0n : number + 1n,
@@ -201,7 +200,7 @@ function meets(version: Version, term: Term): boolean {
 }
 
 function meetsAsProvider(version: Version, term: Term): boolean {
-  // Build metadata is part of what an exact constraint names, and of nothing else.
+  // Build metadata matters only to `=` and `!=`.
   if (term.operator === '=') return version === term.boundary
   if (term.operator === '!=') return version !== term.boundary
   return isInRange(version, term)

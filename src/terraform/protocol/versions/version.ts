@@ -12,11 +12,14 @@ declare const versionBrand: unique symbol
 export type Version = string & { readonly [versionBrand]: true }
 
 /**
- * `semver` parses and orders what follows the core. Terraform's has one to three numbers of any length, with or
- * without leading zeros, while `semver` wants three below 2^53.
+ * `semver` handles only what follows the core, because it requires three numbers below 2^53. Terraform allows one to
+ * three numbers of any length, with or without leading zeros.
  */
 const CORE = /^(\d+)(?:\.(\d+))?(?:\.(\d+))?(?=$|[-+]\S+$)/
-/** Modules may have a leading `v`, any number of numbers, `~`, and a pre-release without a dash unless a digit starts it. */
+/**
+ * Module versions allow a leading `v`, any count of numbers, and `~`. A pre-release needs its dash only if it starts
+ * with a digit.
+ */
 const MODULE_VERSION =
   /^v?(\d+(?:\.\d+)*)(?:(?:-|(?=[A-Za-z~-]))([0-9A-Za-z~-]+(?:\.[0-9A-Za-z~-]+)*))?(\+[0-9A-Za-z~-]+(?:\.[0-9A-Za-z~-]+)*)?$/
 const MAX_LENGTH = 128
@@ -25,8 +28,8 @@ const LOOSE = { loose: true }
 const RELEASE = new SemVer('0.0.0')
 
 /**
- * Parses a provider version as the clients do: `1.1` is `1.1.0`, `01.2.3` is `1.2.3`. `v1.0.0`, `latest` and the
- * empty text are no versions.
+ * Parses a provider version as clients do: `1.1` is `1.1.0`, and `01.2.3` is `1.2.3`. `v1.0.0`, `latest` and the empty
+ * string are invalid.
  */
 export function parseVersion(text: string): Version | undefined {
   if (text.length > MAX_LENGTH) return undefined
@@ -38,8 +41,8 @@ export function parseVersion(text: string): Version | undefined {
 }
 
 /**
- * Parses a module version as the clients do. The result is the spelling that clients request: `v1.1` is `1.1.0`, `1.0rc1` is
- * `1.0.0-rc1`, and `1.2.3.4` stays. Text that `parseVersion` accepts gives the same version here.
+ * Parses a module version into the spelling that clients request: `v1.1` is `1.1.0`, `1.0rc1` is `1.0.0-rc1`, and
+ * `1.2.3.4` is unchanged. Text that `parseVersion` accepts gives the same version here.
  */
 export function parseModuleVersion(text: string): Version | undefined {
   const [, core, prerelease, build = ''] = (text.length > MAX_LENGTH + 1 ? null : MODULE_VERSION.exec(text)) ?? []
@@ -75,8 +78,8 @@ function canonicalNumber(digits = '0'): string {
 }
 
 /**
- * The precedence of semver, then the text, so that the order is total and 0 only for equal versions: build metadata has
- * no precedence, and `1.0.0-01` has that of `1.0.0-1`. To sort a list, use `sortVersions`: it parses each version once.
+ * A total order: by semver precedence, then by text. The text breaks ties between different build metadata, or
+ * `1.0.0-01` and `1.0.0-1`. To sort a list, use `sortVersions`, which parses each version once.
  */
 export function compareVersions(a: Version, b: Version): number {
   return a === b ? 0 : compareKeys(sortKey(a), sortKey(b)) || compareValues(a, b)
@@ -87,7 +90,7 @@ export function comparePrecedence(a: Version, b: Version): number {
   return compareKeys(sortKey(a), sortKey(b))
 }
 
-/** The versions with the same precedence as `version`. Parses only those that start like it, because lists can be long. */
+/** The versions with the same precedence as `version`. Filters by prefix first, because lists can be long. */
 export function findTies(versions: readonly Version[], version: Version): Version[] {
   const start = coreOf(version).slice(0, 3).join('.')
   return versions.filter((other) => other.startsWith(start) && comparePrecedence(other, version) === 0)
@@ -108,7 +111,7 @@ export function sortVersions(versions: Iterable<Version>): Version[] {
   return sortByVersion(versions, (version) => version)
 }
 
-/** The items in ascending order of their versions. `breakTie` orders items of equal precedence; by default, their text does. */
+/** Sorts in ascending order. `breakTie` orders items of equal precedence, by default by their version's text. */
 export function sortByVersion<T>(
   items: Iterable<T>,
   versionOf: (item: T) => Version,
