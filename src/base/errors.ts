@@ -2,17 +2,15 @@ import { redactInput } from './redaction.ts'
 import type { TokenHolder } from './token-holder.ts'
 
 /**
- * Every error that Terramirror raises on purpose, as one closed union of codes.
- *
- * An error says what happened and why in words for people (`message`), carries the facts as typed `fields`, and keeps
- * what it was caused by as `cause`. It knows nothing of HTTP: `server/http/responses/error-response.ts` is the one
- * place that maps a code to a status. URLs in messages and fields are redacted before they come here (`redactUrl`): no
- * query, no user-info, no fragment.
+ * Every error that Terramirror raises on purpose, as one closed union of codes. An error has a human-readable
+ * `message`, typed `fields` and a `cause`. It knows nothing of HTTP: only `server/http/responses/error-response.ts`
+ * maps a code to a status.
+ * Callers redact the URLs in messages and fields with `redactUrl`, which removes the query, user info and fragment.
  */
 
-/** What each code carries with its message. */
+/** The fields of each error code. */
 export interface ErrorFields {
-  /** Bytes that no honest client sends: NUL, traversal, overlong, an impossible host. */
+  /** Input that no legitimate client sends: NUL, path traversal, excessive length, an impossible host. */
   HOSTILE_INPUT: { input: string; reason: string }
   /** An address or version outside the grammar that the clients accept; `hint` says what to do if we know. */
   INVALID_ADDRESS: { input: string; reason: string; hint?: string }
@@ -20,7 +18,7 @@ export interface ErrorFields {
   ORIGIN_NOT_ALLOWED: { hostname: string }
   /** No such route; `baseUrl` is that of the protocol that the client probably wanted. */
   ROUTE_NOT_FOUND: { baseUrl: string }
-  /** A method that the path does not have; `allow` are those that it has, default `GET, HEAD`. */
+  /** The path does not support the method. `allow` lists the supported ones, by default `GET, HEAD`. */
   METHOD_NOT_ALLOWED: { method: string; allow?: string }
 
   /** The mirror has `auth`, and a client sent no credentials. */
@@ -39,7 +37,7 @@ export interface ErrorFields {
   LINK_INVALID: Record<string, never>
   LINK_EXPIRED: Record<string, never>
 
-  /** The origin said so itself (a true 404), or its fresh list does not have it. */
+  /** The origin responded with a true 404, or the item is not in its fresh list. */
   PROVIDER_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
   MODULE_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
   VERSION_NOT_FOUND: { address: string; version: string; upstreamUrl?: string; upstreamStatus?: number }
@@ -61,19 +59,19 @@ export interface ErrorFields {
   UPSTREAM_TIMEOUT: { host?: string; upstreamUrl?: string }
   /** A status that means neither success nor absence (401, 403, 5xx, an unexpected one). */
   UPSTREAM_STATUS: { host: string; upstreamUrl: string; upstreamStatus: number; detail?: string }
-  /** 429, or 403 with an exhausted rate limit, or our own waiting time after one. */
+  /** 429, or 403 with an exhausted rate limit, or the mirror is still backing off after either. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }
-  /** A response that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
+  /** A response that violates the protocol: wrong media type, not JSON, a missing field, a broken encoding. */
   UPSTREAM_INVALID: { host: string; upstreamUrl: string; reason: string }
   /** A response larger than its limit. */
   UPSTREAM_TOO_LARGE: { host: string; upstreamUrl: string; maxBytes: number }
-  /** The connection guard refused: a private address, a host that is not allowed, a scheme that is not allowed. */
+  /** The connection guard rejected a private address, or a host or scheme that is not allowed. */
   UPSTREAM_REFUSED: { host: string; upstreamUrl: string; reason: string }
   /** Service discovery: the host responds, but offers no `providers.v1`. */
   NO_PROVIDER_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
   /** The same for `modules.v1`. */
   NO_MODULE_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
-  /** A module's source is of a kind, or at a place, that this mirror does not fetch from; `scheme` may be empty. */
+  /** This mirror does not fetch modules from this type of source or location. `scheme` may be empty. */
   MODULE_SOURCE_REFUSED: { scheme: string; reason: string }
   /** The files of a module cannot be served: unsafe paths or links, a broken archive, too many or too large. */
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
@@ -88,7 +86,7 @@ export interface ErrorFields {
   CHECKSUMS_INVALID: { upstreamUrl?: string; reason: string }
   /** SHA256SUMS has no line for the file. */
   CHECKSUM_MISSING: { filename: string; upstreamUrl?: string }
-  /** Two statements of one file's digest disagree, or the bytes do not match. */
+  /** Two sources disagree on a file's digest, or the bytes do not match it. */
   CHECKSUM_MISMATCH: { filename: string; expected: string; actual: string; upstreamUrl?: string }
   /** No listed key made the signature, or it is damaged, or the key was revoked or not valid when it signed. */
   SIGNATURE_INVALID: { reason: string; upstreamUrl?: string }
@@ -105,20 +103,15 @@ export interface ErrorFields {
   /** The origin re-released a frozen version with other bytes. */
   RELEASE_CHANGED: { address: string; version: string; filename: string; held: string; offered: string }
 
-  /** A request to the admin API that is not as its schema says; one problem a line, with its place. */
+  /** A request to the admin API does not match its schema. Each problem is one line, with its location. */
   REQUEST_INVALID: { problems: readonly string[] }
-  /**
-   * An import has no signature that a trusted key made over it, or has one although no key is trusted. Nothing was
-   * imported.
-   */
+  /** An import is not signed by a trusted key, or is signed although no key is trusted. Nothing was imported. */
   EXPORT_UNVERIFIED: Record<string, never>
   /** The role of an operator does not allow the request. */
   ROLE_INSUFFICIENT: Record<string, never>
   /** No bearer token, a wrong one, or one that has expired. */
   UNAUTHORIZED: { expiredAt?: string }
-  /**
-   * A lock file or configuration that Terraform itself would refuse, or that cannot be read here. Lines count from 1.
-   */
+  /** A lock file or configuration that Terraform would reject, or that cannot be read here. Lines count from 1. */
   CONFIGURATION_FILE_INVALID: { file: string; line?: number; reason: string }
   /** A version constraint outside the grammar of Terraform. */
   CONSTRAINT_INVALID: { input: string; reason: string }
@@ -146,7 +139,7 @@ export interface ErrorFields {
   STORAGE_FULL: { operation: string }
   /** Any other storage failure. */
   STORAGE_FAILED: { operation: string }
-  /** The bucket of a fleet is silent, unreachable or overloaded. */
+  /** The bucket of a fleet is unresponsive, unreachable or overloaded. */
   BUCKET_UNAVAILABLE: { operation: string; silentMs?: number }
   /** The bucket cannot be used until an operator acts: credentials, permissions, its name, the key, or its server. */
   BUCKET_REFUSED: { operation: string }
@@ -155,13 +148,13 @@ export interface ErrorFields {
   /** An operator purged the item while a replica was still fetching it. */
   ITEM_PURGED: { item: string }
   /**
-   * The configuration is wrong; the message names the key and the place. `problems` has its lines if it may have several.
-   * `isInUse`: another process has the lock of the directory that the key names.
+   * The configuration is invalid. The message names the setting and its location. `problems` has one line for each
+   * problem, if there can be several. `isInUse` means that another process has locked the configured directory.
    */
   CONFIGURATION: { key?: string; problems?: readonly string[]; isInUse?: true }
   /** A module is being fetched, and it takes longer than a client waits. */
   MODULE_PENDING: { address: string; version: string }
-  /** Work waited too long for a share of a total (`Budget`); `limit` names the total. */
+  /** Work waited too long for a share of a `ResourceBudget`, which `limit` names. */
   OVERLOADED: { limit: string }
   /** A thread cannot start, because the program's directory is being replaced or was moved. */
   PROGRAM_MISSING: Record<string, never>
@@ -171,7 +164,7 @@ export interface ErrorFields {
 
 export type ErrorCode = keyof ErrorFields
 
-/** An error of ours. Narrow with `error.is('CODE')`, which types `fields`. */
+/** An expected error with a code. Narrow it with `error.is('CODE')`, which types `fields`. */
 export class MirrorError<C extends ErrorCode = ErrorCode> extends Error {
   override readonly name = 'MirrorError'
   readonly code: C
@@ -202,7 +195,7 @@ export function attempt<T>(work: () => T): T | undefined {
   }
 }
 
-/** As `attempt`, for a parser. Only our own errors mean that its input is invalid, so all others are thrown. */
+/** The result of `parse`, or undefined for invalid input, which a MirrorError signals. Other errors are rethrown. */
 export function unlessInvalid<T>(parse: () => T): T | undefined {
   try {
     return parse()
@@ -227,7 +220,7 @@ export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
   return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 
-/** See `isNotFound`. */
+/** See `isNotFoundError`. */
 export const NOT_FOUND = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',
@@ -237,23 +230,25 @@ export const NOT_FOUND = [
   'NO_MODULE_SERVICE',
 ] as const satisfies readonly ErrorCode[]
 
-/** Codes for what does not exist, as the origin says. */
 export type NotFoundCode = (typeof NOT_FOUND)[number]
 
 /**
- * True if the origin itself says that something does not exist. An outage is never one of these: a client takes a 404
+ * True if the origin itself reports that an item does not exist. An outage never counts, because a client takes a 404
  * as final and looks elsewhere.
  */
 export function isNotFound(error: unknown): error is MirrorError<NotFoundCode> {
   return isMirrorError(error) && error.is(...NOT_FOUND)
 }
 
-/** True if the parent of a sidecar has denied a request, or does not offer an item. Unlike an outage, this applies to cached items too. */
+/**
+ * True if a sidecar's parent denied a request, or does not offer an item. Unlike an outage, this also applies to cached
+ * items.
+ */
 export function isFromParent(error: unknown): error is MirrorError & { fields: { isFromParent: true } } {
   return isMirrorError(error) && 'isFromParent' in error.fields
 }
 
-/** The codes for what was published, but failed verification. */
+/** The codes for a published release that failed verification. */
 export const REFUSALS = [
   'CHECKSUMS_INVALID',
   'CHECKSUM_MISSING',
@@ -268,12 +263,12 @@ export const REFUSALS = [
 
 export type RefusalCode = (typeof REFUSALS)[number]
 
-/** True if verification refused what the origin publishes. It will do so again until the origin publishes something else. */
+/** True if the origin's files failed verification. A retry fails too, until the origin publishes other files. */
 export function isRefusal(error: unknown): error is MirrorError<RefusalCode> {
   return isMirrorError(error) && error.is(...REFUSALS)
 }
 
-/** The codes for a client that is not let in. */
+/** The codes for a client that fails authentication. */
 export const DENIALS = [
   'CREDENTIALS_MISSING',
   'TOKEN_UNKNOWN',

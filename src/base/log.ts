@@ -36,42 +36,40 @@ export function createLog({ level, format }: LogOptions, sink: LogSink): Log {
   )
 }
 
-/** Writes one line of JSON as it is, where `log` writes its own: for lines that are made without it, in its form. */
+/** Writes a preformatted JSON line straight to the destination of `log`. */
 export function writeLine(log: Log, line: string): void {
   ;(log as unknown as Record<symbol, LogSink>)[symbols.streamSym]?.write(line)
 }
 
-/** How long a line may wait for the next ones. */
-const GATHER_MS = 50
-/** Waiting lines of this length are written at once. */
-const GATHER_CHARACTERS = 64 * 1024
+const FLUSH_INTERVAL_MS = 50
+const MAX_BUFFERED_CHARACTERS = 64 * 1024
 
 /**
- * Writes the first line at once, and those that follow within 50 ms together: a busy mirror serves far more requests in
- * a second than it could make system calls. What still waits is written when the process exits; `kill -9` loses at most
- * the last 50 ms.
+ * Writes the first line immediately, and batches the lines that follow within 50 ms: a busy mirror serves far more
+ * requests in a second than it could make system calls. The buffer is flushed on exit, and `kill -9` loses at most the
+ * last 50 ms.
  */
 export function gatherLines(sink: LogSink): LogSink {
-  let waiting = ''
+  let buffered = ''
   let timer: NodeJS.Timeout | undefined
   const flush = (): void => {
-    const text = waiting
-    waiting = ''
+    const text = buffered
+    buffered = ''
     if (text !== '') sink.write(text)
   }
-  const onTime = (): void => {
-    timer = waiting === '' ? undefined : setTimeout(onTime, GATHER_MS)
+  const onTimer = (): void => {
+    timer = buffered === '' ? undefined : setTimeout(onTimer, FLUSH_INTERVAL_MS)
     flush()
   }
   process.on('exit', flush)
   return {
     ...(sink.isTTY === undefined ? {} : { isTTY: sink.isTTY }),
     write(line) {
-      waiting += line
+      buffered += line
       if (timer === undefined) {
-        timer = setTimeout(onTime, GATHER_MS)
+        timer = setTimeout(onTimer, FLUSH_INTERVAL_MS)
         flush()
-      } else if (waiting.length > GATHER_CHARACTERS) flush()
+      } else if (buffered.length > MAX_BUFFERED_CHARACTERS) flush()
     },
   }
 }
@@ -81,8 +79,8 @@ export function silentLog(): Log {
 }
 
 /**
- * Our own errors as code, message, facts and the messages of their causes: never a stack, and never other objects,
- * which may contain headers or URLs with secrets. Anything else is a bug and keeps its stack.
+ * Logs a MirrorError as its code, message, fields and the messages of its causes. It never logs the stack, or other
+ * objects, which may contain headers or URLs with secrets. Any other error is a bug and keeps its stack.
  */
 function serializeError(error: unknown): unknown {
   if (!isMirrorError(error)) return error instanceof Error ? serializeBug(error) : error
@@ -107,9 +105,9 @@ function formatText(line: string): string {
     ([key, value]) => `${key}=${typeof value === 'string' && PLAIN.test(value) ? value : JSON.stringify(value)}`,
   )
   const { summary, stack } = formatError(err)
-  const words = [String(time), String(level).toUpperCase().padEnd(5), String(msg ?? ''), ...pairs, summary]
-  // Text from elsewhere must not control a terminal, nor look like a line of its own.
-  return `${words
+  const parts = [String(time), String(level).toUpperCase().padEnd(5), String(msg ?? ''), ...pairs, summary]
+  // Untrusted text must not control the terminal, or forge a log line.
+  return `${parts
     .join(' ')
     .replaceAll(/\p{Cc}+/gu, ' ')
     .trimEnd()}\n${stack}`

@@ -1,10 +1,10 @@
-/** Computes a value once for each key, for as long as `known` keeps it. */
+/** Computes a value once for each key, for as long as `cache` retains it. */
 export function once<T>(
-  known: Pick<Map<string, NoInfer<T>>, 'get'> & { set(key: string, value: NoInfer<T>): unknown },
+  cache: Pick<Map<string, NoInfer<T>>, 'get'> & { set(key: string, value: NoInfer<T>): unknown },
   key: string,
   compute: () => T,
 ): T {
-  const value = known.get(key) ?? compute()
-  known.set(key, value)
+  const value = cache.get(key) ?? compute()
+  cache.set(key, value)
   return value
 }

@@ -1,6 +1,4 @@
-/**
- * User input as it may be shown: short, and without everything before an `@` or after a `?`, as in URLs.
- */
+/** Makes user input safe to show. Truncates it, and removes everything before an `@` or after a `?`. */
 export function redactInput(text: string, length = 80): string {
   // With a `?` before an `@`, either side can be the secret: a password or a query.
   if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
@@ -13,8 +11,9 @@ export function redactLinks(text: string): string {
 }
 
 /**
- * A URL as it may be shown: scheme, host, port and path only. Some registries sign links by a random segment of the path,
- * which becomes `…`, as does the token in the path of another mirror. Anything that does not parse becomes `(invalid URL)`.
+ * Makes a URL safe to show: only the scheme, host, port and path remain. Random path segments, with which some
+ * registries sign links, become `…`. So does the token in the path of another mirror. Unparsable input becomes
+ * `(invalid URL)`.
  */
 export function redactUrl(url: string | URL): string {
   const parsed = URL.parse(String(url))

@@ -20,9 +20,9 @@ export async function createCacheDirectory(): Promise<string> {
     const isNew = (await mkdir(cache, { recursive: true, mode: 0o700 })) !== undefined
     if (user === undefined) return cache
     // On a shared volume, someone else may have just taken the name.
-    const facts = await (cache === volume ? stat : lstat)(cache)
-    const isForeign = facts.uid !== 0 && facts.uid !== user
-    if (isForeign || isWritableByOthers(facts)) {
+    const stats = await (cache === volume ? stat : lstat)(cache)
+    const isForeign = stats.uid !== 0 && stats.uid !== user
+    if (isForeign || isWritableByOthers(stats)) {
       // A file system that ignores modes would otherwise gain a directory with each attempt.
       if (isNew) await rmdir(cache).catch(() => undefined)
       const problem = isForeign ? 'belongs to another user' : 'is writable for other users'
@@ -52,7 +52,7 @@ async function warnOfUntrusted(directories: readonly string[], cache: string): P
 async function adoptItems(earlier: string, cache: string): Promise<void> {
   const [data, unfinished] = [join(cache, 'mirror'), join(cache, 'mirror.adopting')]
   if (existsSync(data) || !(await lstat(earlier).then(isPrivateDirectory, () => false))) return
-  await using _turn = await lockDirectory(join(cache, 'locks', 'adopt'), AbortSignal.timeout(ADOPTION_WAIT_MS))
+  await using _lock = await lockDirectory(join(cache, 'locks', 'adopt'), AbortSignal.timeout(ADOPTION_WAIT_MS))
   if (existsSync(data)) return
   const { adoptDataDirectory } = await import('./built-in-mirror/local-merge.ts')
   await adoptDataDirectory(earlier, unfinished)

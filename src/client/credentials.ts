@@ -32,7 +32,10 @@ export interface Credentials {
   readonly source: string
   /** The identity that a login had at the sign-in. */
   readonly identity?: string | undefined
-  /** @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails; never with a token in it */
+  /**
+   * Errors never contain a token.
+   * @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails
+   */
   readonly getToken: GetToken
 }
 

@@ -9,16 +9,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { attempt } from '../base/errors.ts'
 import { errnoOf, unlessMissing } from '../base/files/storage-error.ts'
 
-/*
- * A process that wants the lock puts a claim into the directory, and has the lock if it then finds no other live claim. A
- * claim is a listening socket, so the kernel tells whether its process lives, in whichever container. A claim of another
- * machine, or on a file system without sockets, lives as long as its modification time is renewed.
+/**
+ * To take the lock, a process puts a claim file into the directory. It has the lock if it then finds no other live
+ * claim. A claim is a listening socket, so the kernel knows whether its process is alive, in any container. A claim
+ * from another machine, or on a file system without sockets, is live as long as its modification time is renewed.
  */
 
 /** `lock-MOUNT-RANDOM`, with `.sock` if its process listens. */
 const CLAIM = /^lock-([\da-f]{8})-[\da-f]{16}(\.sock)?$/
 const HEARTBEAT_MS = 10_000
-const SILENT_MS = 45_000
+const HEARTBEAT_TIMEOUT_MS = 45_000
 const RETRY_MS = 100
 /** `sockaddr_un` has 104 bytes on macOS, and 108 on Linux. */
 const MAX_SOCKET_PATH = 103
@@ -29,9 +29,9 @@ const ownClaims = new Set<string>()
 process.on('exit', () => ownClaims.forEach(removeClaim))
 
 /**
- * Waits until no other process has the lock of a directory, and takes it. The lock of a killed process is free at once, and
- * a copy of the directory is not locked. The directory is created if it is missing. With a signal that has already fired,
- * it tries once. Disposing of the result, or the end of this process, releases the lock.
+ * Waits for the lock of a directory, which is created if needed. The lock of a killed process is free immediately, and
+ * a copy of the directory is not locked. With an already aborted signal, it tries once. Disposing of the result, or the
+ * end of this process, releases the lock.
  * @throws an `AbortError` when `signal` fires; plain system errors
  */
 export async function lockDirectory(directory: string, signal: AbortSignal): Promise<AsyncDisposable> {
@@ -41,17 +41,17 @@ export async function lockDirectory(directory: string, signal: AbortSignal): Pro
     // The directory may be removed at any time, even while `mkdir` looks at it.
     await create().catch(create)
     const own = await unlessMissing(placeClaim(resolve(directory), attempt), undefined)
-    const rival = own === undefined ? undefined : await findRival(resolve(directory), own)
-    // A rival that looked before we listened has removed our claim.
-    if (own !== undefined && rival === undefined && existsSync(join(directory, own))) {
+    const competitor = own === undefined ? undefined : await findCompetingClaim(resolve(directory), own)
+    // A competitor that checked before our socket was listening has removed our claim.
+    if (own !== undefined && competitor === undefined && existsSync(join(directory, own))) {
       const held = attempt.move()
       return { [Symbol.asyncDispose]: async () => held.dispose() }
     }
     attempt.dispose()
-    const connection = rival?.connection
+    const connection = competitor?.connection
     if (connection?.closed === false) await once(connection.resume(), 'close', { signal }).catch(() => undefined)
     connection?.destroy()
-    // Random, so that two processes that gave way to each other do not meet again.
+    // Jitter, so that two processes that both backed off do not collide again.
     await sleep(Math.random() * RETRY_MS, undefined, { signal })
   }
 }
@@ -100,7 +100,7 @@ function removeClaim(file: string): void {
 }
 
 /** A live claim other than `own`. Its `connection` closes when it is withdrawn. Dead claims are removed. */
-async function findRival(directory: string, own: string): Promise<{ connection?: Socket } | undefined> {
+async function findCompetingClaim(directory: string, own: string): Promise<{ connection?: Socket } | undefined> {
   for (const name of await unlessMissing(readdir(directory), [])) {
     const [, mount, isSocket] = CLAIM.exec(name) ?? []
     if (mount === undefined || name === own) continue
@@ -113,7 +113,7 @@ async function findRival(directory: string, own: string): Promise<{ connection?:
       }
     } else {
       const { mtimeMs } = await unlessMissing(stat(join(directory, name)), { mtimeMs: 0 })
-      if (Date.now() - mtimeMs < SILENT_MS) return {}
+      if (Date.now() - mtimeMs < HEARTBEAT_TIMEOUT_MS) return {}
     }
     await rm(join(directory, name), { force: true })
   }

@@ -2,7 +2,7 @@ import { readFileSync, type Stats } from 'node:fs'
 import { userInfo } from 'node:os'
 import { attempt } from '../base/errors.ts'
 
-/** Write permission for a user's private group does not count. Systems with the umask 002 give every user such a group. */
+/** Write permission for a user's private group does not count. Systems with umask 002 give every user one. */
 export function isWritableByOthers({ mode, uid, gid }: Stats): boolean {
   if ((mode & 0o002) !== 0) return true
   if ((mode & 0o020) === 0) return false
@@ -16,6 +16,6 @@ export function isWritableByOthers({ mode, uid, gid }: Stats): boolean {
 }
 
 /** True for a directory of this user that no one else can write to. Pass the result of `lstat`. */
-export function isPrivateDirectory(facts: Stats): boolean {
-  return facts.isDirectory() && facts.uid === process.geteuid?.() && !isWritableByOthers(facts)
+export function isPrivateDirectory(stats: Stats): boolean {
+  return stats.isDirectory() && stats.uid === process.geteuid?.() && !isWritableByOthers(stats)
 }

@@ -16,7 +16,7 @@ import { redactUrl } from '../base/redaction.ts'
 
 const CONNECT_LIMIT_MS = 10_000
 /** A mirror sends nothing until it has fetched and verified an archive. */
-const SILENCE_LIMIT_MS = 20 * 60_000
+const IDLE_TIMEOUT_MS = 20 * 60_000
 const MAX_TEXT_BYTES = 16_000_000
 const MAX_REDIRECTS = 3
 
@@ -29,7 +29,7 @@ export type HttpRequest = Pick<TransportRequest, 'method' | 'headers' | 'signal'
  * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
 export function sendRequest(url: URL, agent: Agent, request: HttpRequest = {}): Promise<IncomingMessage> {
-  const limits = { connectMs: CONNECT_LIMIT_MS, silenceMs: SILENCE_LIMIT_MS }
+  const limits = { connectMs: CONNECT_LIMIT_MS, silenceMs: IDLE_TIMEOUT_MS }
   return sendHttp(url, { ...request, ...limits, agent }).catch((error: TransportError) => {
     const isTls = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(error.code ?? '')
     const problem = isTls ? `the certificate of ${url.host} is not trusted` : `cannot reach ${url.host}`
@@ -47,7 +47,7 @@ export function readBody(response: Readable, url: URL): Promise<Buffer> {
   })
 }
 
-interface WholeResponse {
+interface BufferedResponse {
   readonly url: URL
   readonly status: number
   readonly headers: IncomingMessage['headers']
@@ -56,9 +56,9 @@ interface WholeResponse {
 
 /**
  * Fetches a small response, whatever its status, by default from a server with a publicly trusted certificate.
- * @throws MirrorError as `sendRequest` and `readBody`
+ * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
-export async function fetchWhole(url: URL, request: HttpRequest, ca?: string[]): Promise<WholeResponse> {
+export async function fetchWhole(url: URL, request: HttpRequest, ca?: string[]): Promise<BufferedResponse> {
   const agent = createAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listPublicRoots() })
   try {
     const response = await sendRequest(url, agent, request)
@@ -68,12 +68,12 @@ export async function fetchWhole(url: URL, request: HttpRequest, ca?: string[]):
   }
 }
 
-/** As `fetchWhole`, following redirects to https. The headers go to the first host alone. */
+/** Like `fetchBuffered`, but follows redirects to https. Only the first host gets the headers. */
 export async function fetchFollowing(
   first: URL,
   { headers = {}, signal }: HttpRequest,
   ca?: string[],
-): Promise<WholeResponse> {
+): Promise<BufferedResponse> {
   for (let url = first, redirects = 0; ; redirects++) {
     const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
     const { location } = response.headers
@@ -83,21 +83,24 @@ export async function fetchFollowing(
   }
 }
 
-/** Fetches one JSON object. @throws MirrorError `UPSTREAM_STATUS` for any other response; as `fetchWhole` */
+/**
+ * Fetches one JSON object.
+ * @throws MirrorError `UPSTREAM_STATUS` for any other response; `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
+ */
 export async function fetchJson(url: URL, request: HttpRequest): Promise<JsonObject> {
   const response = await fetchWhole(url, request)
   assertOk(response)
-  const document = parseJsonObject(response.body)
-  if (document === undefined) throw unexpected(response, 'something other than JSON')
-  return document
+  const json = parseJsonObject(response.body)
+  if (json === undefined) throw unexpected(response, 'something other than JSON')
+  return json
 }
 
 /** @throws MirrorError `UPSTREAM_STATUS` unless the status is 200 */
-export function assertOk(response: WholeResponse): void {
+export function assertOk(response: BufferedResponse): void {
   if (response.status !== 200) throw unexpected(response, `HTTP ${response.status}`)
 }
 
-function unexpected({ url, status: upstreamStatus }: WholeResponse, found: string): MirrorError {
+function unexpected({ url, status: upstreamStatus }: BufferedResponse, found: string): MirrorError {
   const upstreamUrl = redactUrl(url)
   return new MirrorError('UPSTREAM_STATUS', `${upstreamUrl} responded with ${found}`, {
     host: url.host,

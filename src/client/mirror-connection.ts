@@ -17,7 +17,7 @@ import type { GetToken } from './token-renewal.ts'
 const REPORT_USE_LIMIT_MS = 1_000
 const FETCH_LIMIT_MS = 30_000
 /** How often one request is repeated because the built-in mirror has ended. */
-const MAX_REPEATS = 3
+const MAX_RETRIES = 3
 /** Only the process that signed a link accepts it. The token makes the signature unnecessary. */
 const LINK_SIGNATURE = /^((?:providers|v1)\/[^?~]*\/)~[^/?]*\//
 
@@ -35,30 +35,30 @@ export interface MirrorEndpoint {
 
 /** The public API of one mirror, with the caller's credentials. Disposing of it closes all connections. */
 export class MirrorConnection implements Disposable {
-  /** Told of every response before its body is read. */
+  /** Called for every response, before its body is read. */
   onResponse: (path: string, request: HttpRequest, response: IncomingMessage) => void = () => undefined
-  /** Keeps a command that began with an identity from continuing under the policy of a later one, or of anonymous clients. */
+  /** Keeps a command that began with one identity from continuing under a later identity's or the anonymous policy. */
   requiredIdentity: string | undefined
-  readonly #findAgain: (() => Promise<MirrorEndpoint>) | undefined
+  readonly #rediscover: (() => Promise<MirrorEndpoint>) | undefined
   readonly #agents = new Map<MirrorEndpoint, Agent>()
   #endpoint: MirrorEndpoint
-  #finding: Promise<MirrorEndpoint> | undefined
+  #rediscovering: Promise<MirrorEndpoint> | undefined
 
-  /** `findAgain` is for the built-in mirror, whose process may end at any time. The next one has another port. */
-  constructor(endpoint: MirrorEndpoint, findAgain?: () => Promise<MirrorEndpoint>) {
+  /** `rediscover` is for the built-in mirror, whose process may end at any time. The next one has another port. */
+  constructor(endpoint: MirrorEndpoint, rediscover?: () => Promise<MirrorEndpoint>) {
     this.#endpoint = endpoint
-    this.#findAgain = findAgain
+    this.#rediscover = rediscover
   }
 
   /**
-   * Sends a request for a path below the base URL, and resolves at the response headers, whatever the status. The caller
-   * reads or destroys the response. A request without a body is repeated once if the connection is reset, or if its token
-   * is rejected and there is a new one. With `findAgain`, any request continues with the next process of the mirror, also in
-   * the middle of the response.
-   * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; what getting the token or `findAgain` throws
+   * Requests a path below the base URL, and resolves at the response headers, whatever the status. The caller reads or
+   * destroys the response.
+   * A request without a body is retried once if the connection is reset, or if its token is rejected and there is a new
+   * one. With `rediscover`, any request continues with the mirror's next process, even in mid-response.
+   * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; any error of `getToken` or `rediscover`
    */
   async request(path: string, request: HttpRequest = {}): Promise<MirrorResponse> {
-    if (this.#findAgain !== undefined) return await this.#requestAcrossRestarts(path, request, this.#findAgain)
+    if (this.#rediscover !== undefined) return await this.#requestAcrossRestarts(path, request, this.#rediscover)
     const response = await this.#send(path, request).catch((error: Error) => {
       const wasReset = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ECONNRESET'
       if (!wasReset || request.body !== undefined || request.signal?.aborted) throw error
@@ -70,13 +70,13 @@ export class MirrorConnection implements Disposable {
 
   /**
    * Fetches a small file within a time limit, by default 30 seconds.
-   * @throws MirrorError `UPSTREAM_STATUS` with the mirror's own explanation for any status but 200; as `request`
+   * @throws MirrorError `UPSTREAM_STATUS` with the mirror's message for any status but 200; the errors of `request`
    */
   async fetch(path: string, signal?: AbortSignal, limitMs = FETCH_LIMIT_MS): Promise<Buffer> {
     return (await this.fetchWithHeaders(path, signal, limitMs)).body
   }
 
-  /** As `fetch`. */
+  /** Like `fetch`, but also returns the headers. */
   async fetchWithHeaders(path: string, signal?: AbortSignal, limitMs = FETCH_LIMIT_MS) {
     const limit = AbortSignal.timeout(limitMs)
     const response = await this.request(path, { signal: signal ? AbortSignal.any([signal, limit]) : limit })
@@ -84,7 +84,7 @@ export class MirrorConnection implements Disposable {
     return { headers: response.headers, body: await readBody(response, this.#endpoint.url) }
   }
 
-  /** For an archive that was taken from a local cache: a request for one byte keeps the mirror's usage and eviction order right. Never rejects. */
+  /** Requests one byte of a locally cached archive, to update the mirror's usage and eviction order. Never rejects. */
   async reportUse(path: string): Promise<void> {
     const request = { headers: { range: 'bytes=0-0' }, signal: AbortSignal.timeout(REPORT_USE_LIMIT_MS) }
     const response = await this.request(path, request).catch(() => undefined)
@@ -104,7 +104,7 @@ export class MirrorConnection implements Disposable {
       : new MirrorError('UPSTREAM_STATUS', `${url.host} responded with HTTP ${upstreamStatus}`, fields)
   }
 
-  /** @throws MirrorError `UPSTREAM_INVALID` if the server sends something else; as `fetch` */
+  /** @throws MirrorError `UPSTREAM_INVALID` if the server sends something else; the errors of `fetch` */
   async fetchProfile(): Promise<ClientProfile> {
     const { data } = ClientProfile.safeParse(parseJsonObject(await this.fetch(CLIENT_PROFILE_PATH)))
     if (data !== undefined) return data
@@ -120,37 +120,37 @@ export class MirrorConnection implements Disposable {
   async #requestAcrossRestarts(
     path: string,
     request: HttpRequest,
-    findAgain: () => Promise<MirrorEndpoint>,
+    rediscover: () => Promise<MirrorEndpoint>,
   ): Promise<MirrorResponse> {
     // Only git sends a body: the few commits that it wants and has.
     const body = request.body && (await readBody(request.body, this.#endpoint.url))
     let used = this.#endpoint
-    let repeats = 0
+    let retries = 0
     const hasMoved = async (): Promise<boolean> => {
-      this.#finding ??= findAgain().finally(() => {
-        this.#finding = undefined
+      this.#rediscovering ??= rediscover().finally(() => {
+        this.#rediscovering = undefined
       })
-      const found = await this.#finding
+      const found = await this.#rediscovering
       if (found.url.href !== this.#endpoint.url.href) this.#endpoint = found
       return this.#endpoint !== used
     }
-    const mayRepeat = (): boolean => !request.signal?.aborted && ++repeats <= MAX_REPEATS
+    const mayRetry = (): boolean => !request.signal?.aborted && ++retries <= MAX_RETRIES
     const send = async (): Promise<IncomingMessage> => {
       used = this.#endpoint
       const again = { ...request, body: body && Readable.from([body]) }
       const response = await this.#send(path.replace(LINK_SIGNATURE, '$1'), again).catch(async (error: unknown) => {
-        if (!mayRepeat()) throw error
+        if (!mayRetry()) throw error
         await hasMoved()
       })
       // A mirror that stops responds with 503 to what it cannot finish.
-      if (response && !(response.statusCode === 503 && mayRepeat() && (await hasMoved()))) return response
+      if (response && !(response.statusCode === 503 && mayRetry() && (await hasMoved()))) return response
       response?.destroy()
       return await send()
     }
     const response = await send()
     this.onResponse(path, request, response)
     // A mirror that still runs has broken off on purpose, for example because an archive failed verification.
-    return resumeResponse(response, async () => (mayRepeat() && (await hasMoved()) ? await send() : undefined))
+    return resumeResponse(response, async () => (mayRetry() && (await hasMoved()) ? await send() : undefined))
   }
 
   async #send(path: string, request: HttpRequest): Promise<IncomingMessage> {
@@ -185,7 +185,7 @@ export interface OpenMirror extends Disposable {
   readonly connection: MirrorConnection
   readonly profile: ClientProfile
   readonly isBuiltIn: boolean
-  /** What it took to reach a team's mirror. */
+  /** Whether connecting to a team's mirror used a private CA, and credentials. */
   readonly hasPrivateCa?: boolean
   readonly hasCredentials?: boolean
   /** Where these came from, for messages. */

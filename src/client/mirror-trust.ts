@@ -24,9 +24,11 @@ export async function findPrivateCa(
 ): Promise<string[] | undefined> {
   if (mirror.protocol === 'http:') return undefined
   if (caFile === undefined && caFingerprint === undefined) return undefined
-  const wanted = caFingerprint === undefined ? undefined : parseFingerprint(caFingerprint)
+  const expected = caFingerprint === undefined ? undefined : parseFingerprint(caFingerprint)
   const offered = caFile === undefined ? await fetchCertificates(mirror) : await readCaFile(caFile)
-  const trusted = offered.filter((each) => wanted === undefined || each.fingerprint256.replaceAll(':', '') === wanted)
+  const trusted = offered.filter(
+    (each) => expected === undefined || each.fingerprint256.replaceAll(':', '') === expected,
+  )
   if (trusted.length > 0) return trusted.map(String)
   const message = `${caFile ?? mirror.host} has no certificate with the given fingerprint; ask the mirror's operator for the current one`
   throw new MirrorError('CONFIGURATION', message, {})

@@ -35,29 +35,31 @@ export async function openMirror({ url, ...options }: MirrorOptions, warn: Warn 
   }
   if (credentials !== undefined) assertEncrypted(url)
   const ca = (await findPrivateCa(url, options)) ?? login?.ca
-  // A job may have the permission for a token only because of its cloud, so the mirror may do without.
+  // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
   const missing = await credentials?.getToken().then(
     () => undefined,
     (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
-  const borrowed = credentials === undefined ? await findTerraformCredentials(url) : undefined
-  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed), warn).catch(
-    async (error: unknown) => {
-      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
-      if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
-      // Nothing renews the token of `terraform login`, and the mirror may do without it.
-      warn(`${error.message}. Trying without it.`)
-      const anonymous = await openAs({ url, ca }, undefined, warn)
-      if (anonymous.profile.strictAccess)
-        stop(
-          anonymous,
-          `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`,
-        )
-      return anonymous
-    },
-  )
+  const terraformCredentials = credentials === undefined ? await findTerraformCredentials(url) : undefined
+  const mirror = await openWithCredentials(
+    { url, ca },
+    missing ? undefined : (credentials ?? terraformCredentials),
+    warn,
+  ).catch(async (error: unknown) => {
+    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
+    if (terraformCredentials === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
+    // Nothing renews the token of `terraform login`, and the mirror may not need it.
+    warn(`${error.message}. Trying without it.`)
+    const anonymous = await openWithCredentials({ url, ca }, undefined, warn)
+    if (anonymous.profile.strictAccess)
+      closeAndFail(
+        anonymous,
+        `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`,
+      )
+    return anonymous
+  })
   if (!mirror.hasCredentials) checkMissingToken(mirror, { url, ...options }, missing, warn)
-  if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login, warn)
+  if (login !== undefined && credentials?.source === LOGIN_SOURCE) await warnOfNewScopes(url, mirror, login, warn)
   return { ...mirror, caSource: describeCa(url, options, ca) }
 }
 
@@ -80,7 +82,10 @@ function checkMissingToken(
 ): void {
   const { hasIdentities, hasOnlyLogins } = mirror.profile
   if (failure && hasIdentities && (audience || !hasOnlyLogins))
-    stop(mirror, `${failure.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`)
+    closeAndFail(
+      mirror,
+      `${failure.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`,
+    )
   if (failure) warn(`${failure.message}. Continuing without credentials, which ${url.host} allows.`)
   if (!hasIdentities) return
   // A script that failed to get its token leaves the variable empty.
@@ -99,17 +104,17 @@ function continueAnonymously(
   remedy = 'correct the token, or remove it',
 ): void {
   if (mirror.profile.strictAccess)
-    stop(mirror, `${problem}. The mirror has strictAccess, so ${remedy} to continue as an anonymous client`)
+    closeAndFail(mirror, `${problem}. The mirror has strictAccess, so ${remedy} to continue as an anonymous client`)
   warn(`${problem}. Continuing as an anonymous client.`)
 }
 
-function stop(mirror: OpenMirror, message: string): never {
+function closeAndFail(mirror: OpenMirror, message: string): never {
   mirror[Symbol.dispose]()
   throw new MirrorError('CREDENTIALS_MISSING', message, {})
 }
 
-/** A renewal cannot add a scope. Without the claims of that scope, a login may match only a later identity, with another policy. */
-async function noteNewScopes(
+/** A renewal cannot add a scope. Without its claims, a login may match only a later identity, with another policy. */
+async function warnOfNewScopes(
   url: URL,
   { connection, profile }: OpenMirror,
   { scopes }: StoredLogin,
@@ -124,7 +129,7 @@ async function noteNewScopes(
   )
 }
 
-async function openAs(
+async function openWithCredentials(
   { url, ca }: MirrorEndpoint,
   credentials: Credentials | undefined,
   warn: Warn,
@@ -139,7 +144,7 @@ async function openAs(
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined, tokenSource: source }
 }
 
-/** Keeps a login that has lost its `original` identity from getting the policy of a later one, or of `auth.anonymous`. */
+/** Keeps a login that lost its `original` identity from getting a later identity's policy, or `auth.anonymous`. */
 async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<OpenMirror> {
   const { url, getToken } = endpoint
   const first = await openConnection(new MirrorConnection(endpoint), false)

@@ -3,7 +3,7 @@ import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 
 const PREFIX = 'TF_TOKEN_'
 
-/** The tokens in `TF_TOKEN_*` variables, by registry. As for the clients, `_` stands for a dot and `__` for a hyphen. */
+/** The tokens in `TF_TOKEN_*` variables, by registry. As in Terraform, `_` means a dot and `__` a hyphen. */
 export function readRegistryTokens(env: NodeJS.ProcessEnv): Map<Hostname, string> {
   const tokens = new Map<Hostname, string>()
   for (const [name, token] of Object.entries(env)) {

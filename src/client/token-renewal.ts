@@ -4,8 +4,8 @@ import { isMirrorError } from '../base/errors.ts'
 const PAUSES_MS = [250, 500, 1_000, 2_000, 4_000]
 /** No attempt starts later than this after the first failure, which matters if attempts time out. */
 const RETRY_LIMIT_MS = 10_000
-/** How long a valid token waits for its successor. Terraform gives up on a registry after ten seconds. */
-const PATIENCE_MS = 2_000
+/** How long a caller with a valid token waits for the renewal. Terraform gives up on a registry after ten seconds. */
+const MAX_RENEWAL_WAIT_MS = 2_000
 /** The pause after a failed renewal, while the old token is still valid. */
 export const RENEW_AGAIN_MS = 30_000
 
@@ -16,7 +16,7 @@ export interface Lease {
   readonly expiresAt: number
 }
 
-/** Gives a token. With a token that the mirror has `rejected`, it tries to get another, whatever this machine's clock says. */
+/** Returns a token. Given one that the mirror has `rejected`, it tries to renew it, regardless of the local clock. */
 export type GetToken = (rejected?: string) => Promise<string>
 
 export interface TokenSource {
@@ -26,36 +26,36 @@ export interface TokenSource {
 }
 
 /**
- * Returns a function that gives a valid token. A valid token bridges an outage of its source. Only without one are
- * transient failures retried at once. Concurrent calls share a renewal.
+ * Returns a function that provides a valid token. A valid token bridges an outage of its source, so transient failures
+ * are retried immediately only if there is none. Concurrent calls share a renewal.
  */
 export function keepValid(first: Lease, { renew, giveUp }: TokenSource): GetToken {
-  let lease = first
+  let current = first
   let replaceAfter = 0
-  let running: { readonly done: Promise<void>; readonly patience: Promise<unknown> } | undefined
-  const isValid = (): boolean => Date.now() < lease.expiresAt
+  let running: { readonly done: Promise<void>; readonly boundedWait: Promise<unknown> } | undefined
+  const isValid = (): boolean => Date.now() < current.expiresAt
   const update = async (rejected: string | undefined): Promise<void> => {
     try {
-      lease = await (isValid() ? renew(rejected) : retryTransient(() => renew(rejected)))
+      current = await (isValid() ? renew(rejected) : retryTransient(() => renew(rejected)))
     } catch (error) {
-      const renewAt = Math.min(Date.now() + RENEW_AGAIN_MS, lease.expiresAt)
-      lease = isValid() ? { ...lease, renewAt } : giveUp(error as Error, lease)
+      const renewAt = Math.min(Date.now() + RENEW_AGAIN_MS, current.expiresAt)
+      current = isValid() ? { ...current, renewAt } : giveUp(error as Error, current)
     } finally {
       running = undefined
     }
   }
   return async (rejected) => {
-    const isRejected = rejected === lease.token
-    if (running === undefined && Date.now() >= Math.min(lease.renewAt, isRejected ? replaceAfter : Infinity)) {
+    const isRejected = rejected === current.token
+    if (running === undefined && Date.now() >= Math.min(current.renewAt, isRejected ? replaceAfter : Infinity)) {
       // The mirror may reject the next token too.
       if (isRejected) replaceAfter = Date.now() + RENEW_AGAIN_MS
       const done = update(rejected)
-      running = { done, patience: settledWithin(done, PATIENCE_MS) }
+      running = { done, boundedWait: settledWithin(done, MAX_RENEWAL_WAIT_MS) }
     }
     const renewal = running
-    await renewal?.patience
+    await renewal?.boundedWait
     if (isRejected || !isValid()) await renewal?.done
-    return lease.token
+    return current.token
   }
 }
 

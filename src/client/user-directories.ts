@@ -10,7 +10,7 @@ const DEFAULT_CACHE_BYTES = 10_000_000_000
 /** A process keeps its choice, so that the directory that it uses is the one that it has checked. */
 const chosenCaches = new Map<string, string>()
 
-/** The root directory for a user without a home, such as a container's arbitrary user ID. */
+/** Falls back to `/` for a user without a home, such as a container's arbitrary user ID. */
 export function findHome(): string {
   return attempt(homedir) ?? '/'
 }
@@ -25,8 +25,8 @@ export function findCacheDirectory(): string {
 
 /** On a volume that others can write to, the first of `user-UID`, `user-UID-2` and so on that is private or unused. */
 function choosePrivateDirectory(volume: string): string {
-  const [user, facts] = [process.geteuid?.(), attempt(() => statSync(volume))]
-  if (user === undefined || !facts?.isDirectory() || !isWritableByOthers(facts)) return volume
+  const [user, stats] = [process.geteuid?.(), attempt(() => statSync(volume))]
+  if (user === undefined || !stats?.isDirectory() || !isWritableByOthers(stats)) return volume
   for (let number = 1; ; number++) {
     const directory = join(volume, number === 1 ? `user-${user}` : `user-${user}-${number}`)
     const found = attempt(() => lstatSync(directory))

@@ -6,7 +6,7 @@ import { entry, orFalse } from './value-kinds.ts'
 
 /* The hosts, addresses and URLs of the configuration, as zod schemas. */
 
-/** A host in its one spelling. */
+/** A host, which is normalized. */
 export function host(read: (text: string) => HostKey) {
   return z
     .string()
@@ -19,7 +19,7 @@ export function host(read: (text: string) => HostKey) {
     .meta({ kind: 'host' })
 }
 
-/** A record whose keys are hosts, each in one spelling only. */
+/** A map whose keys are hosts. Two forms of the same host are an error. */
 export function hostRecord<Value extends z.ZodType>(read: (text: string) => HostKey, value: Value) {
   const schema = z.record(host(read), entry(value))
   return z.preprocess((input, context) => {
@@ -101,7 +101,7 @@ export function baseUrl(schemes: readonly string[]) {
         context.addIssue({ code: 'custom', message: `${error} without user, query and fragment` })
         return z.NEVER
       }
-      // A URL's host may hold quotes and dollar signs, which the configurations that are printed of it could not.
+      // A URL's host may contain quotes and dollar signs, which would break the generated client configurations.
       if (!/^[\w.:[\]-]+$/.test(url.host)) {
         context.addIssue({ code: 'custom', message: `${error} whose host is a name or an address` })
         return z.NEVER
@@ -117,7 +117,7 @@ export function mirrorUrl() {
   return baseUrl(['https:']).refine((url) => !isNetworkMirrorUrl(url), { error })
 }
 
-/** `off` beats a proxy that the environment names. */
+/** `off` overrides a proxy from the environment. */
 export function proxy() {
   const error = 'expected an http or https URL, with user and password if the proxy requires them, or off'
   return orFalse(z.string({ error }).refine((text) => text === 'off' || isProxyUrl(text), { error })).meta({

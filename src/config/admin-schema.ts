@@ -8,7 +8,7 @@ import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-k
 const DEFAULT_PORT = 8444
 const WRONG_ADDRESSES = 'the role publish needs a list of addresses, and no other role takes one'
 
-/** Where the admin API is and what opens it, or `off`. */
+/** The admin API's address and tokens, or `off`. */
 export function admin(path: Path) {
   const on = z.strictObject({
     listen: entry(listen(path))
@@ -21,7 +21,7 @@ export function admin(path: Path) {
         'The main bearer token, which has full access. Default: the environment variable `TERRAMIRROR_ADMIN_TOKEN`, or a token created in `stateDir/admin-token` at the first start.',
       example: `\${file:./admin-token}`,
     }),
-    tokens: operators()
+    tokens: operatorsSchema()
       .exactOptional()
       .describe('Named operators, each with a token and a role. `terramirror token NAME --role ROLE` creates one.'),
   })
@@ -33,7 +33,7 @@ export function admin(path: Path) {
 /** What an operator may do: scrape metrics, read everything, make changes too, or only publish. */
 export const OPERATOR_ROLES = ['metrics', 'read', 'write', 'publish'] as const
 
-/** What an operator with the role `publish` may publish. The host is required: no public registry can be published to. */
+/** The addresses that the role `publish` may publish. The host is required, as no public registry is a valid target. */
 export function publishPattern() {
   return z.string().transform((text, context) => {
     const { length } = text.split('/')
@@ -62,7 +62,7 @@ export function operatorName() {
   })
 }
 
-function operators() {
+function operatorsSchema() {
   const operator = z.strictObject({
     sha256: tokenDigest().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
     role: choice(OPERATOR_ROLES).meta({
@@ -123,16 +123,20 @@ export type AdminAddress = { readonly host: string; readonly port: number } | { 
 
 export type AdminConfig =
   | 'off'
-  | { readonly listen: AdminAddress; readonly token?: string; readonly tokens?: z.output<ReturnType<typeof operators>> }
+  | {
+      readonly listen: AdminAddress
+      readonly token?: string
+      readonly tokens?: z.output<ReturnType<typeof operatorsSchema>>
+    }
 
-/** What the admin listener has to get along with. */
+/** The public listener's settings that affect the admin listener. */
 interface PublicListener {
   readonly host: string
   readonly port: number
   readonly tls: unknown
 }
 
-/** Fills in what depends on the public listener. Reports what does not go together with it. */
+/** Fills in the defaults that depend on the public listener, and reports conflicts with it. */
 export function completeAdmin(
   settings: Settings,
   publicListener: PublicListener,

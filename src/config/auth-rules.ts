@@ -3,7 +3,7 @@ import { coversGlob } from '../terraform/protocol/glob.ts'
 import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
 import type { KeyPath, Report } from './schema-path.ts'
 
-/** What `auth` must agree with. */
+/** The settings that `auth` must be consistent with. */
 export interface AuthSurroundings {
   readonly auth?: AuthConfig | undefined
   readonly policies: Readonly<Record<string, unknown>>
@@ -13,9 +13,9 @@ export interface AuthSurroundings {
 const LITERAL = /^[^*]+$/
 const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
 export const GITHUB = 'https://token.actions.githubusercontent.com'
-const GOOGLE = 'https://accounts.google.com'
+const GOOGLE_ISSUER = 'https://accounts.google.com'
 
-/** Claims that every token of these issuers has. GitLab is missing, because its tokens for people and for jobs differ. */
+/** Claims that every token of these issuers has. GitLab is omitted, because its user and job tokens differ. */
 const ALWAYS_ISSUED: Readonly<Record<string, readonly string[]>> = {
   [GITHUB]: ['repository', 'repository_id', 'repository_owner', 'repository_owner_id', 'actor', 'actor_id', 'ref'],
 }
@@ -44,7 +44,7 @@ const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>>
     groups_direct: LITERAL_OWNER,
     sub: /^(?:project_path:[^*/]+\/|\d+$)/,
   },
-  [GOOGLE]: {
+  [GOOGLE_ISSUER]: {
     hd: LITERAL,
     sub: LITERAL,
     // Not a whole domain: a private account can have an address of the company, and keep it after its owner has left.
@@ -76,8 +76,9 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
   const digests = new Map<string, string>()
   for (const [name, { sha256, policy }] of Object.entries(auth.tokens)) {
     checkPolicy(['tokens', name, 'policy'], policy)
-    const twin = digests.get(sha256)
-    if (twin !== undefined) report(['auth', 'tokens', name], `the same token as ${twin}; create a token for each name`)
+    const duplicate = digests.get(sha256)
+    if (duplicate !== undefined)
+      report(['auth', 'tokens', name], `the same token as ${duplicate}; create a token for each name`)
     digests.set(sha256, name)
   }
   const { login } = auth
@@ -133,7 +134,7 @@ export function coversIdentity(wide: IdentityConfig, narrow: IdentityConfig): bo
   )
 }
 
-/** Identities of one source share its keys. */
+/** Identifies where an identity's signing keys come from. Identities with the same source share the keys. */
 export function sourceOf({ issuer, keys, keysUrl, address }: IdentityConfig): string {
   return JSON.stringify([issuer, keys ?? [keysUrl, address]])
 }
@@ -153,13 +154,15 @@ function checkKeySource(
 
 /** Earlier releases accepted any claims for Google. A configuration that one of them could load must keep starting. */
 function isTolerated({ issuer, admin }: IdentityConfig, { login }: AuthConfig): boolean {
-  return normalizeIssuer(issuer) === GOOGLE && (admin ?? login?.publicClientSecret ?? login?.browser) === undefined
+  return (
+    normalizeIssuer(issuer) === GOOGLE_ISSUER && (admin ?? login?.publicClientSecret ?? login?.browser) === undefined
+  )
 }
 
 /** Google's tokens may name their issuer without the scheme. */
 function normalizeIssuer(issuer: string): string {
   const name = issuer.toLowerCase().replace(/\/$/, '')
-  return `https://${name}` === GOOGLE ? GOOGLE : name
+  return `https://${name}` === GOOGLE_ISSUER ? GOOGLE_ISSUER : name
 }
 
 /** Reports an identity that anyone can match. */

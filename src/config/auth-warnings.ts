@@ -13,31 +13,33 @@ const SINGLE_VALUED =
 const ONE_HOLDER = /^(?:sub|email|upn|oid|(?:actor|repository|project)(?:_id|_path)?)$/
 const ENTRA_ID = /^https:\/\/(?:login\.microsoftonline|sts\.windows)\./
 
-type PolicyOf = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
+type GetPolicy = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
 
 /** Reports tokens and identities that are valid, but probably give other access than was meant. */
 export function reviewAuth({ auth, policies, strictAccess }: Config, report: Report): void {
   if (auth === undefined) return
-  const policyOf: PolicyOf = ({ policy }) => (policy === undefined ? undefined : policies[policy])
-  reviewMissingPolicies(auth, policyOf, report)
-  if (!strictAccess) reviewAnonymous(auth, policyOf, report)
+  const getPolicy: GetPolicy = ({ policy }) => (policy === undefined ? undefined : policies[policy])
+  reviewMissingPolicies(auth, getPolicy, report)
+  if (!strictAccess) reviewAnonymous(auth, getPolicy, report)
   for (const [index, identity] of auth.identities.entries()) {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
     checkOwner(identity, reportClaims)
     reviewGitHubSubject(identity, reportClaims)
-    const unreached = findUnreachedBlock(identity, auth.identities, policyOf)
+    const unreached = findUnreachedBlock(identity, auth.identities, getPolicy)
     if (unreached !== undefined) report(['auth', 'identities', index], unreached)
     const stricter = auth.identities
       .slice(0, index)
       .filter((other) => mayShareTokens(other, identity))
-      .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
+      .filter(
+        (other) => !coversPolicy(getPolicy(other), getPolicy(identity)) || !coversRole(other.admin, identity.admin),
+      )
     reviewMissingClaims(identity, stricter, reportClaims)
     const other = stricter.find((each) => sourceOf(each) !== sourceOf(identity))
     if (other) report(['auth', 'identities', index], explainMixedSources(other, identity))
   }
 }
 
-/** After a key rotation, a source that is out of date looks like another cluster. Any source can be a copy, or sit behind a cache. */
+/** After a key rotation, an outdated key source looks like another cluster. Any source can be a copy, or cached. */
 function explainMixedSources(stricter: IdentityConfig, later: IdentityConfig): string {
   const setting = (['keys', 'keysUrl'] as const).find((name) => stricter[name] !== later[name]) ?? 'address'
   const line = `${setting}: ${JSON.stringify(later[setting] ?? stricter[setting])}`
@@ -45,7 +47,7 @@ function explainMixedSources(stricter: IdentityConfig, later: IdentityConfig): s
 }
 
 /** With `strictAccess`, a token of a configured issuer is never anonymous. */
-function reviewAnonymous({ anonymous, identities }: AuthConfig, policyOf: PolicyOf, report: Report): void {
+function reviewAnonymous({ anonymous, identities }: AuthConfig, getPolicy: GetPolicy, report: Report): void {
   if (anonymous === 'refuse') return
   const leadsToAnonymous = (identity: IdentityConfig, claim: string): boolean => {
     const { [claim]: _, ...rest } = identity.claims
@@ -53,7 +55,7 @@ function reviewAnonymous({ anonymous, identities }: AuthConfig, policyOf: Policy
     return !isMandatoryClaim(identity.issuer, claim) && !identities.some((other) => coversIdentity(other, lacking))
   }
   const [first] = identities
-    .filter((each) => !coversPolicy(policyOf(each), policyOf({ policy: anonymous })))
+    .filter((each) => !coversPolicy(getPolicy(each), getPolicy({ policy: anonymous })))
     .flatMap((each) =>
       Object.keys(each.claims)
         .filter((claim) => leadsToAnonymous(each, claim))
@@ -70,10 +72,10 @@ function reviewAnonymous({ anonymous, identities }: AuthConfig, policyOf: Policy
 function findUnreachedBlock(
   block: IdentityConfig,
   all: readonly IdentityConfig[],
-  policyOf: PolicyOf,
+  getPolicy: GetPolicy,
 ): string | undefined {
   const isBlock = (identity: IdentityConfig): boolean => {
-    const rules = policyOf(identity)
+    const rules = getPolicy(identity)
     return rules !== undefined && allowsNoType(rules) && identity.admin === undefined
   }
   const others = all.filter((each) => !isBlock(each))
@@ -104,7 +106,7 @@ function repeatsBlock(other: IdentityConfig, block: IdentityConfig): boolean {
   return coversIdentity(other, { ...block, claims: { ...block.claims, ...(sub && { sub }) } })
 }
 
-/** One issuer name may stand for several clusters, or for both jobs and people. Those differ in their keys or their claims. */
+/** One issuer name may cover several clusters, or both jobs and people. They differ in their keys or claims. */
 function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: readonly IdentityConfig[]): boolean {
   const isAlike = (known: IdentityConfig): boolean =>
     sourceOf(other) === sourceOf(known) &&
@@ -122,10 +124,10 @@ function reviewGitHubSubject({ issuer, claims }: IdentityConfig, report: (messag
   )
 }
 
-function reviewMissingPolicies({ tokens, identities }: AuthConfig, policyOf: PolicyOf, report: Report): void {
+function reviewMissingPolicies({ tokens, identities }: AuthConfig, getPolicy: GetPolicy, report: Report): void {
   // A policy that only blocks does not count, so that blocking someone never needs changes to other entries.
-  const isLimited = (caller: Parameters<PolicyOf>[0]): boolean => {
-    const rules = policyOf(caller)
+  const isLimited = (caller: Parameters<GetPolicy>[0]): boolean => {
+    const rules = getPolicy(caller)
     return rules !== undefined && !allowsNoType(rules)
   }
   const callers = [

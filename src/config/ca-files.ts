@@ -5,7 +5,10 @@ import { errnoOf } from '../base/files/storage-error.ts'
 import type { Config, OriginConfig } from './schema.ts'
 import { formatKeyPath, type KeyPath } from './schema-path.ts'
 
-/** The certificates that are trusted for origins and hosts, by the path of their file. @throws MirrorError `CONFIGURATION` */
+/**
+ * The trusted certificates for origins and hosts, by file path.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readCaFiles(config: Config): Promise<ReadonlyMap<string, string>> {
   const pem = new Map<string, string>()
   for (const { path, caFile } of listCaFiles(config)) {
@@ -35,7 +38,10 @@ export async function readPem(file: string, key: string): Promise<string> {
   throw new MirrorError('CONFIGURATION', `${key}: ${file} contains no PEM certificate`, { key })
 }
 
-/** The CA that the mirror has created. Other users cannot open `stateDir`, so they read the copy. Throws plain system errors. */
+/**
+ * The CA that the mirror has created. Other users cannot open `stateDir`, so they read the copy.
+ * @throws plain system errors
+ */
 export function readOwnCa({ stateDir, dataDir }: Pick<Config, 'stateDir' | 'dataDir'>): Promise<string> {
   return readFile(join(stateDir, 'tls', 'ca.pem'), 'utf8').catch((error: unknown) =>
     errnoOf(error) === 'EACCES' ? readFile(join(dataDir, 'trust', 'ca.pem'), 'utf8') : Promise.reject(error),

@@ -2,40 +2,41 @@ import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDo
 import { MirrorError } from '../base/errors.ts'
 import type { KeyPath } from './schema-path.ts'
 
-/** A configuration file that was read, with the places of its keys. */
+/** A parsed configuration file, with the positions of its keys. */
 export interface ConfigDocument {
   /** Maps, lists and scalars. An empty file is an empty map. */
   readonly settings: unknown
-  /** `config.yaml:3:5`, the place of the key, or of the nearest key above it that the file has. */
+  /** The position of the key, or of its nearest ancestor in the file: `config.yaml:3:5`. */
   place(path: KeyPath): string
 }
 
 /**
- * Parses a configuration file. `name` is how messages call it.
- * @throws MirrorError `CONFIGURATION` for bad YAML, doubled keys and a top level that is no map; no message quotes the
- *   text, which may be a secret
+ * Parses a configuration file. `name` is for messages, which never quote the text, because it may be a secret.
+ * @throws MirrorError `CONFIGURATION` for invalid YAML, duplicate keys, or a top level that is not a map
  */
 export function parseConfigDocument(pasted: string, name: string): ConfigDocument {
-  const text = withoutPasteMarks(pasted)
+  const text = stripPasteArtifacts(pasted)
   const lineCounter = new LineCounter()
   const document = parseDocument(text, { lineCounter, uniqueKeys: true, merge: true, prettyErrors: false })
-  const placeOf = (offset: number) => {
+  const formatPosition = (offset: number) => {
     const { line, col } = lineCounter.linePos(offset)
     return `${name}:${line}:${col}`
   }
   const problems = [...document.errors, ...document.warnings]
   if (problems.length > 0) {
-    const lines = problems.map(({ code, pos: [at] }) => `${placeOf(at)}: not valid YAML: ${explain(code, text, at)}`)
-    // The library may report one place twice.
+    const lines = problems.map(
+      ({ code, pos: [at] }) => `${formatPosition(at)}: not valid YAML: ${explain(code, text, at)}`,
+    )
+    // The library may report one position twice.
     const distinct = [...new Set(lines)]
     throw new MirrorError('CONFIGURATION', distinct.join('\n'), { problems: distinct })
   }
   const settings = toSettings(document, name)
-  return { settings, place: (path) => placeOf(findOffset(document, path)) }
+  return { settings, place: (path) => formatPosition(findOffset(document, path)) }
 }
 
 /** Removes copy-and-paste artifacts: a code fence, and no-break spaces before keys and values. Positions stay. */
-function withoutPasteMarks(text: string): string {
+function stripPasteArtifacts(text: string): string {
   return text
     .replace(/^(\s*)```\w*(\r?\n.*\n)```\s*$/s, '$1$2')
     .replaceAll(/^[ \u00a0]*(?:-[ \u00a0]+)?(?:[^\s"'#]+:[ \u00a0]+)?/gm, (start) => start.replaceAll('\u00a0', ' '))

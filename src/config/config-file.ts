@@ -18,14 +18,15 @@ export function findConfigFile(directory: string, isForServer = false): string {
 }
 
 /**
- * Many other programs have a `config.yml`. It counts only if most of its top-level keys are settings, even misspelled ones. For a
- * server, one such key is enough, because the defaults could open a mirror that was meant to be sealed or private.
+ * Many other programs have a `config.yml`, so it counts only if most of its top-level keys are settings, even
+ * misspelled ones. For a server, one such key is enough, because the defaults could open a mirror that was meant to be
+ * sealed or private.
  */
 function hasOurSettings(directory: string, name: string, isForServer: boolean): boolean {
   const keys = readKeys(join(directory, name))
   const settings = keys.length === 0 ? [] : Object.keys(createSections(directory).shape)
   if (isForServer) return keys.some((key) => findNearestWord(key, settings) !== undefined)
-  // Between short words, two edits are no typo.
+  // For short words, an edit distance of two is not a typo.
   const isSetting = (key: string) => settings.includes(key) || (key.length > 5 && findNearestWord(key, settings))
   return keys.filter(isSetting).length > keys.length / 2
 }

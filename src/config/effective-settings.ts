@@ -14,7 +14,7 @@ export function listEffectiveSettings(config: Config): unknown {
 
 function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown {
   if (schema === undefined) return value
-  const kind = kindOf(schema)
+  const kind = getValueKind(schema)
   if (typeof value === 'number') {
     if (kind.startsWith('time')) return toTime(value)
     if (kind.startsWith('size')) return formatSize(value)
@@ -39,7 +39,7 @@ function toTime(ms: number): string {
 }
 
 /** The kind of value that the reference shows for a setting, such as `time`. */
-function kindOf(schema: z.core.$ZodType): string {
+function getValueKind(schema: z.core.$ZodType): string {
   const isWrapper = schema instanceof z.ZodPrefault || schema instanceof z.ZodExactOptional
-  return String(z.globalRegistry.get(schema)?.kind ?? (isWrapper ? kindOf(schema.unwrap()) : ''))
+  return String(z.globalRegistry.get(schema)?.kind ?? (isWrapper ? getValueKind(schema.unwrap()) : ''))
 }

@@ -66,7 +66,7 @@ export function gitHost() {
   })
 }
 
-/** Refuses patterns that repeat their host, as those of policies do: here they would match nothing. */
+/** Rejects patterns that start with their host, as policy patterns do. Here they would match nothing. */
 export function checkGitHosts(hosts: Record<string, { include: string[] }>, context: z.RefinementCtx): void {
   for (const [host, { include }] of Object.entries(hosts)) {
     const index = include.findIndex((pattern) => pattern.toLowerCase().startsWith(`${host}/`))

@@ -3,12 +3,12 @@ import { MirrorError } from '../base/errors.ts'
 import { bareHostname } from '../base/net/authority.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 
-/** A host as the configuration names it, in its one spelling, or why it is none. */
+/** A normalized host from the configuration, or why it is invalid. */
 export type HostKey = { readonly host: string } | { readonly problem: string }
 
-/** Reads the host of a registry, `name[:port]`; a dot or slash at its end changes nothing. */
+/** Parses `name[:port]`, ignoring a trailing dot or slash. */
 export function readRegistryHost(written: string): HostKey {
-  const text = withoutEnd(written)
+  const text = stripTrailingDotAndSlash(written)
   if (text.includes('://')) return { problem: 'write the host alone, without https://' }
   try {
     return { host: parseHostname(text) }
@@ -18,7 +18,7 @@ export function readRegistryHost(written: string): HostKey {
   }
 }
 
-/** Reads a host that documents may point to: as that of a registry, or an IP address (`10.1.2.3:8443`, `[::1]`). */
+/** Parses a host that metadata may link to: `name[:port]`, or an IP address (`10.1.2.3:8443`, `[::1]`). */
 export function readHost(written: string): HostKey {
   const text = written.replace(/\/$/, '')
   const url = /^[\d.:[\]a-f]+$/i.test(text) ? URL.parse(`https://${text}/`) : null
@@ -27,22 +27,22 @@ export function readHost(written: string): HostKey {
 }
 
 /** `registry.acme.example.:8443/` is `registry.acme.example:8443`: the dot says that the name is complete. */
-function withoutEnd(text: string): string {
+function stripTrailingDotAndSlash(text: string): string {
   return text.replace(/\/$/, '').replace(/\.(:\d{1,5})?$/, '$1')
 }
 
-/** As `readRegistryHost`, or a pattern. */
+/** Like `parseRegistryHost`, but also accepts `*.domain`. */
 export function readRegistryHostPattern(text: string): HostKey {
-  return text.startsWith('*.') ? readPattern(text) : readRegistryHost(text)
+  return text.startsWith('*.') ? parseWildcard(text) : readRegistryHost(text)
 }
 
-/** As `readHost`, or a pattern. */
+/** Like `parseHostOrIp`, but also accepts `*.domain`. */
 export function readHostPattern(text: string): HostKey {
-  return text.startsWith('*.') ? readPattern(text) : readHost(text)
+  return text.startsWith('*.') ? parseWildcard(text) : readHost(text)
 }
 
 /** `*.domain` stands for every host below the domain, on the default port. */
-function readPattern(text: string): HostKey {
+function parseWildcard(text: string): HostKey {
   const domain = readRegistryHost(text.slice(2))
   if ('problem' in domain) return domain
   if (domain.host.includes(':')) return { problem: 'a pattern such as *.corp.example takes no port' }

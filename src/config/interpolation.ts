@@ -26,8 +26,8 @@ export interface InterpolationSource {
 }
 
 /**
- * Replaces `${env:NAME}` and `${file:PATH}` in every string of a document of maps, lists and scalars; keys stay as they
- * are. A file's last line break is dropped. What comes in is not looked at again. `$${` stands for `${` itself.
+ * Replaces `${env:NAME}` and `${file:PATH}` in every string of a document of maps, lists and scalars, but not in keys.
+ * A file's last line break is dropped. Inserted text is not expanded again. `$${` is a literal `${`.
  */
 export async function interpolate(value: unknown, source: InterpolationSource, path: KeyPath = []): Promise<unknown> {
   if (typeof value === 'string') return interpolateText(value, source, path)
@@ -83,8 +83,8 @@ async function readPlaceholderFile(name: string, source: InterpolationSource, pa
 }
 
 /**
- * Finds `$HOME` and the like in a configuration, where they mean nothing. Names in capitals count, and those of variables
- * that exist; only the latter are repeated in the placeholder, since anything else may be a secret.
+ * Finds `$HOME` and the like, which a configuration does not expand. A name counts if it is uppercase, or if the
+ * variable exists. Only an existing variable is named in the placeholder, since anything else may be a secret.
  */
 export function listShellVariables(value: unknown, env: NodeJS.ProcessEnv, path: KeyPath = []): ShellVariable[] {
   if (typeof value === 'string') {

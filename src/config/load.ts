@@ -38,21 +38,21 @@ export interface LoadOptions {
   readonly set: readonly string[]
   readonly cwd: string
   readonly env: NodeJS.ProcessEnv
-  /** Only these keys are read, the others stay at their defaults: their placeholders and mistakes are not looked at. */
+  /** Reads only these settings. The others keep their defaults, and their placeholders and errors are ignored. */
   readonly only?: readonly (keyof Config)[]
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
   /** Gets the file that was read, unless it is a pipe or a device, which cannot be read again. */
   readonly onFile?: (file: { path: string; text: string }) => void
-  /** Told of what is valid and probably not meant so, with its key and its place. */
+  /** Called for each setting that is valid but probably a mistake, with its key and position. */
   readonly onWarning?: (text: string) => void
 }
 
 /**
- * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
- * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
- * proxy variables of the environment apply, without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
- * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; secrets never appear
+ * Loads the configuration: the file, then `--set`, then placeholders, then checks and defaults. Relative paths,
+ * including those from `--set`, are resolved against the file's directory, or `cwd` if there is no file.
+ * `upstream.proxy` defaults to the proxy variables, and `admin.token` to `TERRAMIRROR_ADMIN_TOKEN`.
+ * @throws MirrorError `CONFIGURATION` with one line for each problem, with its key and position, but never a secret
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
   const source = await openDocument(options)
@@ -68,32 +68,32 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   const problems: Problem[] = []
   const report = (path: KeyPath, message: string) => problems.push({ path, message, namesKey: false })
   const filled = await interpolate(settings, { env: options.env, directory: source.directory, report })
-  const placeOf = (path: KeyPath) => {
+  const locate = (path: KeyPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
     return isOverride ? '--set' : source.document.place(path)
   }
-  assertNoProblems(problems, placeOf)
+  assertNoProblems(problems, locate)
   for (const { path, placeholder } of listShellVariables(settings, options.env)) {
     const advice = `$NAME is not expanded; for an environment variable write ${placeholder}`
-    options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${advice}`)
+    options.onWarning?.(`${locate(path)}: ${formatKeyPath(path)}: ${advice}`)
   }
-  const written = withSingleValuesListed(filled, sections)
+  const written = wrapSingleValuesInLists(filled, sections)
   const parsed = createSchema(sections).safeParse(written)
   if (!parsed.success) {
-    assertNoProblems(listProblems(sections, parsed.error.issues), placeOf)
+    assertNoProblems(listProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
   for (const path of listReplacedByParent(parsed.data))
     options.onWarning?.(
-      `${placeOf(path)}: ${formatKeyPath(path)}: has no effect, because everything comes from the parent; set it there`,
+      `${locate(path)}: ${formatKeyPath(path)}: has no effect, because everything comes from the parent; set it there`,
     )
   reviewPolicies(parsed.data, written, report)
   reviewAuth(parsed.data, report)
   if (parsed.data.strictAccess && problems.length > 0) {
     report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
-    assertNoProblems(problems, placeOf)
+    assertNoProblems(problems, locate)
   }
-  const accessWarnings = formatProblems(problems, placeOf)
+  const accessWarnings = formatProblems(problems, locate)
   for (const text of accessWarnings) options.onWarning?.(text)
   const config = { ...parsed.data, accessWarnings }
   return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
@@ -114,7 +114,10 @@ function pickKeys(settings: unknown, only: LoadOptions['only']): unknown {
   return Object.fromEntries(Object.entries(Object(settings)).filter(([key]) => only.some((wanted) => wanted === key)))
 }
 
-/** Empty means not set. A value without a scheme is an http proxy, as in curl and Go. @throws MirrorError `CONFIGURATION` */
+/**
+ * An empty variable counts as unset. A value without a scheme is an http proxy, as in curl and Go.
+ * @throws MirrorError `CONFIGURATION`
+ */
 function withProxyOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config {
   const { proxy: configured, ...upstream } = config.upstream
   if (configured === 'off') return { ...config, upstream }
@@ -159,34 +162,34 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
   }
 }
 
-function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): void {
+function assertNoProblems(problems: readonly Problem[], locate: (path: KeyPath) => string): void {
   const [first] = problems
   if (first === undefined) return
-  const lines = formatProblems(problems, placeOf)
+  const lines = formatProblems(problems, locate)
   throw new MirrorError('CONFIGURATION', lines.join('\n'), { key: formatKeyPath(first.path), problems: lines })
 }
 
-function formatProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): string[] {
+function formatProblems(problems: readonly Problem[], locate: (path: KeyPath) => string): string[] {
   const lines = problems.map(({ path, message, namesKey }) => {
     const key = formatKeyPath(path)
-    return `${placeOf(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
+    return `${locate(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
   return [...new Set(lines)]
 }
 
 /** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */
-function withSingleValuesListed(value: unknown, schema: z.core.$ZodType | undefined): unknown {
+function wrapSingleValuesInLists(value: unknown, schema: z.core.$ZodType | undefined): unknown {
   if (schema === undefined || value === null || value === undefined) return value
-  if (Array.isArray(value)) return value.map((item) => withSingleValuesListed(item, findSchema(schema, [0])))
+  if (Array.isArray(value)) return value.map((item) => wrapSingleValuesInLists(item, findSchema(schema, [0])))
   if (typeof value !== 'object') return unwrapSchema(schema) instanceof z.ZodArray ? [value] : value
   return Object.fromEntries(
-    Object.entries(value).map(([key, item]) => [key, withSingleValuesListed(item, findSchema(schema, [key]))]),
+    Object.entries(value).map(([key, item]) => [key, wrapSingleValuesInLists(item, findSchema(schema, [key]))]),
   )
 }
 
 /**
- * Settings in which `origins` and `hosts` may be single hosts or lists, `[a.example, { b.example: { token: … } }]`, as maps from host to
- * entry. Anything else stays as it is.
+ * `origins` and `hosts` may be a single host or a list: `[a.example, { b.example: { token: … } }]`. This converts them
+ * to maps from host to entry, and changes nothing else.
  */
 export function withHostMaps(settings: unknown): unknown {
   if (typeof settings !== 'object' || settings === null) return settings

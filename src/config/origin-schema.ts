@@ -102,7 +102,7 @@ export function origin(path: Path) {
     })
 }
 
-/** Credentials for one host that documents point to. */
+/** Credentials for one host that an origin's metadata links to. */
 export function hostCredentials(path: Path) {
   return z
     .strictObject({

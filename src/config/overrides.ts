@@ -12,11 +12,12 @@ export interface Override {
 }
 
 /**
- * Reads `--set KEY=VALUE`. Keys are joined by dots and need no quotes, although hosts have dots too: where a record
- * stands, its key is the longest one that `settings` has, else the longest after which the rest is a key of the schema
- * (`origins.registry.acme.example.token`). Where the schema wants text, VALUE is taken as it is; elsewhere it is YAML
- * (`--set 'listen.tls={auto: true, names: [a.example]}'`).
- * @throws MirrorError `CONFIGURATION`; never with the value
+ * Parses `--set KEY=VALUE`. Keys are joined by dots and need no quotes, although hosts have dots too
+ * (`origins.registry.acme.example.token`). In a map, the key is the longest one that `settings` has, or else the
+ * longest one after which the rest is valid in the schema.
+ * If the schema expects a string, VALUE is taken literally. Otherwise it is YAML (`--set 'listen.tls={auto: true,
+ * names: [a.example]}'`).
+ * @throws MirrorError `CONFIGURATION`, never with the value
  */
 export function parseOverride(text: string, schema: z.core.$ZodType, settings: unknown): Override {
   const equals = text.indexOf('=')
@@ -31,7 +32,7 @@ export function parseOverride(text: string, schema: z.core.$ZodType, settings: u
   throw new MirrorError('CONFIGURATION', `--set: ${describeUnknownKey(schema, guessPath(labels, schema))}`, { key })
 }
 
-/** The settings with one more value in them; objects on the way are made as needed. */
+/** A copy of the settings with the override applied. Missing parent objects are created. */
 export function applyOverride(settings: unknown, { path, value }: Override): unknown {
   const [key, ...rest] = path
   if (key === undefined) return value
@@ -40,14 +41,14 @@ export function applyOverride(settings: unknown, { path, value }: Override): unk
   return Object.fromEntries([...entries.filter(([name]) => name !== key), [key, inner]])
 }
 
-interface Found {
+interface ResolvedPath {
   readonly path: readonly string[]
   readonly schema: z.core.$ZodType
-  /** The path ends in a record, at a key that is not there yet: it takes a whole entry only, else it is a typing error. */
+  /** The path ends at a new key of a map. Unless the value is a whole entry, that key is a typo. */
   readonly isNewEntry: boolean
 }
 
-function resolvePath(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): Found | undefined {
+function resolvePath(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): ResolvedPath | undefined {
   if (labels.length === 0) return { path: [], schema, isNewEntry: false }
   for (const { key, rest, child } of listSteps(labels, schema, settings)) {
     const inner = isJsonObject(settings) ? settings[key] : undefined

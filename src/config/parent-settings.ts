@@ -2,7 +2,7 @@ import { type Program, RELEASES_PATH } from '../terraform/protocol/programs.ts'
 import type { Config, OriginConfig } from './schema.ts'
 import type { KeyPath } from './schema-path.ts'
 
-/* The settings that `parent` stands for. They are derived for each host, because an origin may be a pattern. */
+/** The settings that `parent` implies. They are derived for each host, because an origin may be a pattern. */
 
 type ParentConfig = NonNullable<Config['parent']>
 
@@ -12,17 +12,17 @@ export function originAt({ url }: ParentConfig, hostname: string): Pick<OriginCo
   return { services: { 'providers.v1': `${url}v1/providers/${name}/`, 'modules.v1': `${url}v1/modules/${name}/` } }
 }
 
-/** Where it fetches the repositories of a git host. The parent decides which commits it serves. */
+/** Where a sidecar fetches the repositories of a git host. The parent decides which commits it serves. */
 export function gitHostAt({ url }: ParentConfig, host: string): { url: string; commitsById: 'any' } {
   return { url: `${url}git/${host}/`, commitsById: 'any' }
 }
 
-/** Where it fetches a program. */
+/** Where a sidecar fetches a program. */
 export function programAt({ url }: ParentConfig, { site }: Program): { url: string } {
   return { url: url + RELEASES_PATH + site }
 }
 
-/** The settings that say how to connect to anything but the parent. */
+/** The connection settings that have no effect, because a sidecar connects only to its parent. */
 export function listReplacedByParent(config: Config): KeyPath[] {
   if (config.parent === undefined) return []
   const find = (section: 'origins' | 'git' | 'programs', keys: readonly string[]): KeyPath[] =>

@@ -19,7 +19,7 @@ export function allowsNoType(rules: PolicyRules): boolean {
   return TYPES.every((type) => rules[type] === undefined)
 }
 
-/** True if the named policy `wide` certainly allows everything that `narrow` allows. Undefined stands for no named policy. */
+/** True if the named policy `wide` certainly allows all that `narrow` allows. Undefined means no named policy. */
 export function coversPolicy(wide: PolicyRules | undefined, narrow: PolicyRules | undefined): boolean {
   if (!wide?.enforce) return true
   const rules = narrow?.enforce ? narrow : UNRESTRICTED
@@ -39,10 +39,10 @@ function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): 
 }
 
 function coversVersions(wide: PolicyRules, narrow: PolicyRules): boolean {
-  const agesOf = ({ minimumAge, minimumAgeFor }: PolicyRules) => [minimumAge, ...minimumAgeFor.map(({ age }) => age)]
+  const listAges = ({ minimumAge, minimumAgeFor }: PolicyRules) => [minimumAge, ...minimumAgeFor.map(({ age }) => age)]
   const waitsAsLong = isDeepStrictEqual(wide.minimumAgeFor, narrow.minimumAgeFor)
     ? narrow.minimumAge >= wide.minimumAge
-    : Math.min(...agesOf(narrow)) >= Math.max(...agesOf(wide))
+    : Math.min(...listAges(narrow)) >= Math.max(...listAges(wide))
   const hasSameRules = (['versions', 'signers'] as const).every((key) =>
     wide[key].every((rule) => narrow[key].some((other) => isDeepStrictEqual(rule, other))),
   )

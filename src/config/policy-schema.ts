@@ -14,7 +14,7 @@ const PROVIDERS = 'providers such as "*/hashicorp/aws", "*/hashicorp/*" or regis
 const MODULES = 'modules such as "*/terraform-aws-modules/*/*" or registry.acme.example/*/*/*'
 const PROGRAMS = 'terraform, tofu or terragrunt'
 
-/** The rules of the common policy, and of each named one. */
+/** The rules of the global policy, and of each named policy. */
 export function policyRules() {
   const providers = parsed((text) => parseAddressPattern(text, 'provider'), PROVIDERS)
   const modules = parsed((text) => parseAddressPattern(text, 'module'), MODULES)
@@ -25,7 +25,7 @@ export function policyRules() {
     git: selection(repositories, 'git repositories', ['github.com/acme/*', 'github.com/acme/secrets']),
     programs: selection(parsed(parseProgram, PROGRAMS), 'programs', ['tofu', 'terraform']),
     versions: byPattern(
-      (text) => keyOf(parseAnyPattern(text)),
+      (text) => toRuleKey(parseAnyPattern(text)),
       `${PROVIDERS}, or ${MODULES}, or ${PROGRAMS}`,
       constraint(),
     ).meta({
@@ -47,7 +47,7 @@ export function policyRules() {
       example: { 'tf.acme.example/*/*': '0s', '*/hashicorp/aws 5.90.1': '0s' },
     }),
     preReleases: flag().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
-    signers: byPattern((text) => keyOf(parseAddressPattern(text, 'provider')), PROVIDERS, signingKeys()).meta({
+    signers: byPattern((text) => toRuleKey(parseAddressPattern(text, 'provider')), PROVIDERS, signingKeys()).meta({
       kind: 'pattern: list of keys',
       description: 'These providers must be signed by one of these keys, given as long ids or fingerprints.',
       example: { '*/hashicorp/*': ['34365D9472D7468F', '0C0AF313E5FD9F80'] },
@@ -91,7 +91,7 @@ function byPattern<Key extends { pattern: AddressPattern }, Rule extends object>
   return entry(rules).prefault({})
 }
 
-function keyOf(pattern: AddressPattern | undefined) {
+function toRuleKey(pattern: AddressPattern | undefined) {
   return pattern && { pattern }
 }
 
@@ -99,7 +99,7 @@ function keyOf(pattern: AddressPattern | undefined) {
 function parseAgeKey(text: string): { pattern: AddressPattern; version?: Version } | undefined {
   const [, address = '', written] = /^(\S+)(?: +v?(\S+))?$/.exec(text) ?? []
   const pattern = parseAnyPattern(address)
-  if (pattern === undefined || written === undefined) return keyOf(pattern)
+  if (pattern === undefined || written === undefined) return toRuleKey(pattern)
   const version = /^\d+\.\d+\.\d/.test(written) ? (parseVersion(written) ?? parseModuleVersion(written)) : undefined
   return version && { pattern, version }
 }

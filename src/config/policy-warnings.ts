@@ -11,7 +11,10 @@ import type { KeyPath, Report } from './schema-path.ts'
 
 const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
 
-/** Reports rules that are valid, but do less than they seem to. Only `written`, the unparsed settings, shows which patterns have no host. */
+/**
+ * Reports rules that are valid, but do less than they seem to. `written` is the unparsed settings, because only they
+ * show which patterns have no host.
+ */
 export function reviewPolicies(config: Config, written: unknown, report: Report): void {
   const review = (path: KeyPath, rules: PolicyRules): void => {
     const reportBelow: Report = (below, message) => report([...path, ...below], message)
@@ -51,7 +54,7 @@ function reviewHosts(rules: PolicyRules, config: Config, report: Report): void {
   }
 }
 
-/** The remedy names OpenTofu's registry, because `*` as the host would extend an allowlist or an exception to private registries. */
+/** The remedy names OpenTofu's registry, because `*` would extend an allowlist or exception to private registries. */
 function reviewHostless(policy: unknown, report: Report): void {
   const check = (path: KeyPath, entries: [string, unknown][], parse: (text: string) => string | undefined): void => {
     // The registries can have different builds of a provider, signed with different keys.

@@ -3,7 +3,7 @@ import { PROGRAM_NAMES } from '../terraform/protocol/programs.ts'
 import { baseUrl } from './address-kinds.ts'
 import { entry, flag, type Path } from './value-kinds.ts'
 
-/** Where the programs come from, if not from their makers. */
+/** Where the programs come from, if not from their vendors. */
 export function programs(path: Path) {
   const source = z.strictObject({
     url: baseUrl(['https:']).exactOptional().meta({

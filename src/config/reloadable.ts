@@ -5,13 +5,13 @@ import type { Config } from './schema.ts'
 import { formatKeyPath } from './schema-path.ts'
 
 /**
- * The configuration that a running mirror has after a reload: these keys from `wanted`, all others as at its start. Code that
- * uses one of these keys gets it as a `Reloadable`.
- * @throws MirrorError `CONFIGURATION` if they do not fit the keys that stay
+ * The configuration after a reload: the reloadable settings from `loaded`, and all others as at startup. Code receives
+ * a reloadable setting as a `Reloadable`.
+ * @throws MirrorError `CONFIGURATION` if the new settings conflict with those that stay
  */
-export function takeReloadable(running: Config, wanted: Config): Config {
-  const { auth, policy, policies, origins, programs, hosts, upstream, verification, installer } = wanted
-  const { maxArchiveSize, recheckAfter } = wanted.archives
+export function takeReloadable(running: Config, loaded: Config): Config {
+  const { auth, policy, policies, origins, programs, hosts, upstream, verification, installer } = loaded
+  const { maxArchiveSize, recheckAfter } = loaded.archives
   const config: Config = {
     ...running,
     auth,
@@ -21,20 +21,20 @@ export function takeReloadable(running: Config, wanted: Config): Config {
     programs,
     hosts,
     // Without a git host at the start, nothing is loaded that could serve one.
-    git: Object.keys(running.git).length === 0 ? running.git : wanted.git,
+    git: Object.keys(running.git).length === 0 ? running.git : loaded.git,
     upstream,
     verification,
     installer,
-    trustedExportKeys: wanted.trustedExportKeys,
-    strictAccess: wanted.strictAccess,
-    accessWarnings: wanted.accessWarnings,
+    trustedExportKeys: loaded.trustedExportKeys,
+    strictAccess: loaded.strictAccess,
+    accessWarnings: loaded.accessWarnings,
     // A replica builds its caches of the bucket with these times.
-    freshness: running.shared === undefined ? wanted.freshness : running.freshness,
+    freshness: running.shared === undefined ? loaded.freshness : running.freshness,
     archives: { ...running.archives, maxArchiveSize, recheckAfter },
-    verify: { ...running.verify, rate: wanted.verify.rate },
-    listen: { ...running.listen, trustedProxies: wanted.listen.trustedProxies },
-    admin: withOperators(running.admin, wanted.admin),
-    log: { ...running.log, level: wanted.log.level },
+    verify: { ...running.verify, rate: loaded.verify.rate },
+    listen: { ...running.listen, trustedProxies: loaded.listen.trustedProxies },
+    admin: withOperators(running.admin, loaded.admin),
+    log: { ...running.log, level: loaded.log.level },
   }
   checkAuth(config, (path, message) => {
     const key = formatKeyPath(path)
@@ -59,8 +59,8 @@ function differences(before: object, after: object): { key: string; a: unknown; 
     .filter(({ a, b }) => !isDeepStrictEqual(a, b))
 }
 
-function withOperators(running: Config['admin'], wanted: Config['admin']): Config['admin'] {
+function withOperators(running: Config['admin'], loaded: Config['admin']): Config['admin'] {
   if (running === 'off') return running
   const { tokens: _, ...rest } = running
-  return wanted === 'off' ? rest : { ...wanted, listen: running.listen }
+  return loaded === 'off' ? rest : { ...loaded, listen: running.listen }
 }

@@ -1,9 +1,9 @@
 import { z } from 'zod'
 
-/** A way through the configuration: keys of objects and records, indices of lists. */
+/** The path of a setting: keys of objects and maps, and indices of lists. */
 export type KeyPath = readonly PropertyKey[]
 
-/** Takes a problem with the setting at `path`. */
+/** Reports a problem with the setting at `path`. */
 export type Report = (path: KeyPath, message: string) => void
 
 /** `origins["registry.acme.example"].token`, with quotes only where a key needs them. */

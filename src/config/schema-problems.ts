@@ -3,10 +3,9 @@ import { findNearestWord } from './nearest-word.ts'
 import type { KeyPath } from './schema-path.ts'
 import { findSchema, formatKeyPath, schemaBranches, schemaKeys } from './schema-path.ts'
 
-/** One thing that is wrong with the configuration. */
 export interface Problem {
   readonly path: KeyPath
-  /** Without the place; never quotes a value. */
+  /** Has no file position, and never quotes a value. */
   readonly message: string
   /** The message names the key already. */
   readonly namesKey: boolean
@@ -14,7 +13,7 @@ export interface Problem {
 
 type Issue = z.core.$ZodIssue
 
-/** What zod found, one entry for each key that is wrong. */
+/** Converts zod's issues, with one problem for each invalid key. */
 export function listProblems(schema: z.core.$ZodType, issues: readonly Issue[]): Problem[] {
   return issues.flatMap((issue) => describeIssue(schema, issue, []))
 }
@@ -52,7 +51,7 @@ function formatMessage(issue: Issue): string {
   return issue.message.replace(/^(Invalid input|Invalid option|Too small|Too big): /, '')
 }
 
-/** What zod calls a kind of value, in words. */
+/** Readable names for zod's types. */
 const valueNames: Readonly<Record<string, string>> = {
   array: 'a list',
   string: 'a text',
@@ -61,8 +60,8 @@ const valueNames: Readonly<Record<string, string>> = {
 }
 
 /**
- * What to say about a key that the schema does not have: that it belongs to another form of its section,
- * or the nearest key that exists at the same place.
+ * The message for a key that the schema does not have. It says that the key belongs to another form of its section, or
+ * suggests the most similar key in that section.
  */
 export function describeUnknownKey(schema: z.core.$ZodType, path: KeyPath): string {
   const name = formatKeyPath(path)

@@ -22,17 +22,17 @@ import { upstream } from './upstream-schema.ts'
 import { choice, DAY, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
 
 const HOUR = 3_600_000
-/** Most origins of registry.opentofu.org have no key, and OpenTofu itself accepts them. */
+/** Most providers at registry.opentofu.org have no key, and OpenTofu itself accepts them. */
 const OPENTOFU_REGISTRY = 'registry.opentofu.org'
-/** Whose providers and modules are meant by addresses without a host, or with the mirror's own. */
+/** The registry for addresses that have no host, or the mirror's own host. */
 const DEFAULT_ORIGIN = 'registry.terraform.io'
 
 /**
- * The configuration after parsing. Keys are the YAML keys; times are milliseconds, sizes are bytes, paths are absolute,
- * host names are in the one spelling of `parseHostname`. Every origin carries the verification that applies to it.
+ * The parsed configuration. Keys are the YAML keys. Times are milliseconds, sizes are bytes, paths are absolute, and
+ * host names are normalized by `parseHostname`. Every origin carries the verification rules that apply to it.
  */
 export type Config = z.output<ReturnType<typeof createSchema>> & {
-  /** Not a setting: what `loadConfig` warned of in the access rules, each with its place and remedy. */
+  /** Not a setting: the warnings of `loadConfig` about access rules, each with its position and remedy. */
   readonly accessWarnings?: readonly string[] | undefined
 }
 
@@ -84,14 +84,14 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
   })
 }
 
-/** Undefined where there is a choice. */
+/** Undefined unless there is exactly one host, and it is not a pattern. */
 function onlyHost([origin, ...others]: readonly string[]): string | undefined {
   return others.length > 0 || origin?.startsWith('*.') ? undefined : origin
 }
 
 /**
- * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `directory`.
- * Descriptions and examples are the source of docs/configuration.md (`npm run docs`).
+ * The schema without the rules across sections, so that `schema-path.ts` can walk its shape. Relative paths are
+ * resolved against `directory`. `npm run docs` generates docs/configuration.md from the descriptions and examples.
  */
 export function createSections(directory: string) {
   const path = file(directory)

@@ -2,19 +2,19 @@ const SIZE = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(?:(i)b?|b)|b)$/i
 const PREFIXES = ['', 'k', 'm', 'g', 't']
 const TIME_PART = /(\d+(?:\.\d+)?) ?([a-z]+)(?: |$|(?=\d))/iy
 const MILLISECONDS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
-/** What people write instead. */
+/** Aliases of the units. */
 const LONG_UNITS: Readonly<Record<string, string>> = {
   ...{ sec: 's', secs: 's', second: 's', seconds: 's' },
   ...{ min: 'm', mins: 'm', minute: 'm', minutes: 'm' },
   ...{ hr: 'h', hrs: 'h', hour: 'h', hours: 'h', day: 'd', days: 'd' },
 }
 const WEEK = /^(?:w|weeks?)$/
-/** Longer texts are no quantities. */
+/** Longer input is rejected. */
 const MAX_LENGTH = 64
 
 /**
- * Bytes from a size as people write it: a number and a unit in any case, `20GB` (powers of 1000) or `20GiB`, `20Gi` (powers
- * of 1024). Undefined for anything else; also for `20G`, which means either of them, and for a number without a unit.
+ * Parses a number and a case-insensitive unit into bytes: `20GB` (powers of 1000), or `20GiB` and `20Gi` (powers of
+ * 1024). Undefined for anything else, including the ambiguous `20G` and a number without a unit.
  */
 export function parseSize(text: string): number | undefined {
   if (text.length > MAX_LENGTH) return undefined
@@ -25,8 +25,8 @@ export function parseSize(text: string): number | undefined {
 }
 
 /**
- * Milliseconds from a time as people write it: `500ms`, `30s`, `5m` or `5 min`, `24h`, `7d`, `2w`, or several, the largest first:
- * `1h30m`. Undefined for anything else; also for `5M`, which may be months, and for a number without a unit.
+ * Parses a duration into milliseconds: `500ms`, `30s`, `5m` or `5 min`, `24h`, `7d`, `2w`, or several parts, largest
+ * first: `1h30m`. Undefined for anything else, including `5M`, which may mean months, and a number without a unit.
  */
 export function parseTime(text: string): number | undefined {
   if (text.length > MAX_LENGTH) return undefined
@@ -43,13 +43,13 @@ export function parseTime(text: string): number | undefined {
   return text === '' || text.endsWith(' ') ? undefined : toSafeInteger(sum)
 }
 
-/** Milliseconds as `parseTime` reads them, in the largest unit that leaves no rest: `3d`, `90m`. */
+/** The inverse of `parseDuration`, in the largest unit that leaves no remainder: `3d`, `90m`. */
 export function formatTime(ms: number): string {
   const [unit, size] = Object.entries(MILLISECONDS).findLast(([, each]) => ms % each === 0) ?? ['ms', 1]
   return `${ms / size}${unit}`
 }
 
-/** Bytes as `parseSize` reads them, in the largest unit that leaves no rest: `20GB`, `512MiB`. */
+/** The inverse of `parseByteSize`, in the largest unit that leaves no remainder: `20GB`, `512MiB`. */
 export function formatSize(bytes: number): string {
   const units = ['TB', 'TiB', 'GB', 'GiB', 'MB', 'MiB', 'kB', 'KiB']
   const sizeOf = (unit: string): number => parseSize(`1${unit}`) ?? 1

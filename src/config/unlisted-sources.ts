@@ -5,8 +5,8 @@ import { matchesRepository } from '../terraform/protocol/repository-patterns.ts'
 import type { Config } from './schema.ts'
 
 /**
- * The lines of YAML that a configuration needs to serve these providers, modules and repositories. They repeat the existing
- * entries, because listing a registry drops the default ones.
+ * The YAML lines that a configuration needs to serve these providers, modules and repositories. They repeat the
+ * existing entries, because listing a registry drops the defaults.
  */
 export function suggestSources({ origins, git }: Config, addresses: Iterable<string>): string[] {
   const hosts = Object.keys(origins)

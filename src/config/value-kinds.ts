@@ -19,7 +19,7 @@ export function entry<Schema extends z.ZodType>(schema: Schema) {
   return z.preprocess((value) => value ?? {}, schema)
 }
 
-/** `key:` with nothing after it is an error: where that would mean "no limit", it is more likely a file that was cut off. */
+/** Rejects `key:` with no value. Where that would mean "no limit", the file was more likely truncated. */
 export function filled<Schema extends z.ZodType>(schema: Schema, expected: string) {
   return z.preprocess((value, context) => {
     if (value === null) context.addIssue({ code: 'custom', message: `this setting has no value; expected ${expected}` })
@@ -52,7 +52,7 @@ export function wholeNumber(minimum: number, maximum: number) {
     .meta({ kind: `number, ${minimum} to ${maximum}` })
 }
 
-/** True or false, in quotes too, and in the words that YAML once had for them. */
+/** Also accepts quoted booleans, and older YAML's yes, no, on and off. */
 export function flag() {
   const fromText = (value: unknown) => {
     if (typeof value !== 'string') return value
@@ -61,7 +61,7 @@ export function flag() {
   return z.preprocess(fromText, z.boolean({ error: 'expected true or false' })).meta({ kind: '`true` or `false`' })
 }
 
-/** One of these words, in upper or lower case. `others` are words that mean one of them. */
+/** One of these words, ignoring case. `others` are aliases. */
 export function choice<const Words extends readonly [string, ...string[]]>(
   words: Words,
   others: Readonly<Record<string, Words[number]>> = {},
@@ -74,7 +74,7 @@ export function choice<const Words extends readonly [string, ...string[]]>(
   return z.preprocess(findWord, z.enum(words)).meta({ aliases: Object.keys(others) })
 }
 
-/** `false` where a key can be `off`: in other programs, and in older YAML, they are the same. */
+/** Accepts `false` for `off`. They are the same in other programs and in older YAML. */
 export function orFalse<Schema extends z.ZodType>(schema: Schema) {
   return z.preprocess((value) => (value === false ? 'off' : value), schema)
 }

@@ -1,12 +1,12 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-const EVERY_MS = 500
+const POLL_INTERVAL_MS = 500
 
 /**
- * Calls `onChange` whenever a file has another content than `loaded`, until `signal` fires. It compares contents, because
- * editors and Kubernetes replace files and links in ways that file events miss. A content must be seen twice in a row, and
- * an empty or missing file is ignored: it is probably being written. Never rejects, unless `onChange` does.
+ * Calls `onChange` whenever the file's content changes, until `signal` fires. It polls, because editors and Kubernetes
+ * replace files and links in ways that file events miss. New content must be seen twice in a row. An empty or missing
+ * file is probably being written, and is ignored. Never rejects, unless `onChange` does.
  */
 export async function watchFile(
   { path, text: loaded }: { path: string; text: string },
@@ -14,7 +14,7 @@ export async function watchFile(
   signal: AbortSignal,
 ): Promise<void> {
   let [applied, seen] = [loaded, loaded]
-  while (await sleep(EVERY_MS, true, { signal, ref: false }).catch(() => false)) {
+  while (await sleep(POLL_INTERVAL_MS, true, { signal, ref: false }).catch(() => false)) {
     const text = await readFile(path, 'utf8').catch(() => '')
     const isNew = text === seen && text !== applied && text.trim() !== ''
     seen = text

@@ -6,7 +6,7 @@ test.each([
   'https://github.com/internationalbusinessmachines/terraform-provider-ibm/releases/download/v1.0.0-beta1/x_SHA256SUMS.72D7468F.sig',
   'https://registry.example:8443/v1/providers/acme/widget/0.0.0-20240101120000-abcdef123456/download/linux/amd64',
   'https://files.example/0b7c7f5e-3d0a-4f2e-9d55-8a4c52c1f0aa/widget.zip',
-])('%s is shown as it is', (url) => {
+])('redactUrl leaves %s unchanged', (url) => {
   expect(redactUrl(url)).toBe(url)
 })
 
@@ -21,6 +21,6 @@ test.each([
   [`https://files.example/${'a'.repeat(200)}/a.zip`, 'https://files.example/…/a.zip'],
   ['https://mirror.example/tf/t/correct-horse-battery-staple/releases/a', 'https://mirror.example/tf/t/…/releases/a'],
   ['https://[', '(invalid URL)'],
-])('of %s nothing secret is shown', (url, shown) => {
+])('redactUrl removes the secrets from %s', (url, shown) => {
   expect(redactUrl(url)).toBe(shown)
 })

@@ -16,7 +16,7 @@ function serialized(err: unknown): Record<string, unknown> {
   return JSON.parse(write('warn', { err })).err
 }
 
-/** As HTTP clients throw them: with the whole exchange hung on. */
+/** An error as HTTP clients throw it, with the whole request attached. */
 function foreignError(message = 'connect ECONNREFUSED'): Error {
   return Object.assign(new TypeError(message), {
     code: 'ECONNREFUSED',
@@ -26,8 +26,8 @@ function foreignError(message = 'connect ECONNREFUSED'): Error {
   })
 }
 
-describe('an error of ours in the log', () => {
-  it('is its code, its message, its facts and the words of its causes', () => {
+describe('a MirrorError in the log', () => {
+  it('is logged with its code, message, fields and the messages of its causes', () => {
     const cause = new Error('outer', { cause: foreignError() })
     const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/x' }
     expect(serialized(new MirrorError('UPSTREAM_UNREACHABLE', 'cannot be reached', fields, cause))).toEqual({
@@ -39,7 +39,7 @@ describe('an error of ours in the log', () => {
     })
   })
 
-  it('has no stack, and nothing of foreign objects', () => {
+  it('is logged without a stack trace or the objects that libraries attach to its cause', () => {
     const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/x' }
     const line = write('warn', { err: new MirrorError('UPSTREAM_TLS', 'not trusted', fields, foreignError()) })
     expect(line).not.toContain('s3cret')
@@ -47,21 +47,21 @@ describe('an error of ours in the log', () => {
     expect(line).not.toContain('stack')
   })
 
-  it('a chain of causes that does not end is cut', () => {
-    const circle = new Error('round')
-    circle.cause = circle
-    const error = new MirrorError('STORAGE_FAILED', 'the disk', { operation: 'read' }, circle)
+  it('a cyclic chain of causes is truncated', () => {
+    const cyclic = new Error('round')
+    cyclic.cause = cyclic
+    const error = new MirrorError('STORAGE_FAILED', 'the disk', { operation: 'read' }, cyclic)
     expect(serialized(error).causes).toEqual(['round', 'round', 'round', 'round'])
   })
 
-  it('a cause that is no error is left out', () => {
+  it('a cause that is not an Error is omitted from the log', () => {
     const error = new MirrorError('STORAGE_FAILED', 'the disk', { operation: 'read' }, { secret: 's3cret' })
     expect(serialized(error)).toEqual({ code: 'STORAGE_FAILED', message: 'the disk', operation: 'read' })
   })
 })
 
-describe('a bug in the log', () => {
-  it('keeps its stack and its causes, but nothing that a library hung on it', () => {
+describe('an unexpected error in the log', () => {
+  it('keeps its stack and causes, but not the properties that a library attached', () => {
     const line = write('error', { err: new Error('a bug', { cause: foreignError() }) })
     expect(line).toContain('log.test.ts')
     expect(JSON.parse(line).err).toMatchObject({ type: 'Error', message: expect.stringContaining('a bug') })
@@ -73,8 +73,8 @@ describe('a bug in the log', () => {
   })
 })
 
-describe('the format', () => {
-  it('json is one object a line with an ISO time and the name of the level', () => {
+describe('log formats', () => {
+  it('the json format writes one object per line, with an ISO time and the level name', () => {
     const line = write('info', { provider: 'acme/widget' })
     expect(line).toMatch(/^\{.*\}\n$/)
     expect(JSON.parse(line)).toEqual({
@@ -85,7 +85,7 @@ describe('the format', () => {
     })
   })
 
-  it('text is one line that people can read', () => {
+  it('the text format writes one human-readable line', () => {
     const fields = { provider: 'acme/widget', ms: 12, note: 'two words', list: ['a'] }
     const line = write('warn', fields, 'text')
     const [time, ...words] = line.split(' ')
@@ -93,7 +93,7 @@ describe('the format', () => {
     expect(words.join(' ')).toBe('WARN  it happened provider=acme/widget ms=12 note="two words" list=["a"]\n')
   })
 
-  it('text tells the code, the message and the causes of an error, and the stack of a bug', () => {
+  it("the text format shows an error's code, message and causes, and the stack of a bug", () => {
     const fields = { host: 'h', upstreamUrl: 'https://h/' }
     const ours = new MirrorError('UPSTREAM_UNREACHABLE', 'cannot be reached', fields, foreignError())
     expect(write('warn', { err: ours }, 'text')).toMatch(
@@ -104,20 +104,20 @@ describe('the format', () => {
     )
   })
 
-  it('text from elsewhere cannot draw on the terminal, nor make lines of its own', () => {
+  it('untrusted text cannot inject terminal escapes or forge log lines', () => {
     const nasty = '\u001b[2Jred\u0007\n2026-12-01T00:00:00.000Z INFO  forged\u009b1m\u007f'
     const err = new MirrorError('STORAGE_FAILED', nasty, { operation: 'read' }, new Error(nasty))
     const line = write('warn', { detail: nasty, err }, 'text')
     expect(line).toMatch(/^\P{Cc}*\n$/u)
   })
 
-  it('auto is text on a terminal and json elsewhere', () => {
+  it('the auto format is text on a terminal and json elsewhere', () => {
     expect(write('info', {}, 'auto', true)).toMatch(/ INFO {2}it happened\n$/)
     expect(JSON.parse(write('info', {}, 'auto'))).toMatchObject({ msg: 'it happened' })
     expect(JSON.parse(write('info', {}, 'json', true))).toMatchObject({ msg: 'it happened' })
   })
 
-  it('lines below the level are not written', () => {
+  it('entries below the log level are not written', () => {
     const written: string[] = []
     const log = createLog({ level: 'warn', format: 'json' }, { write: (line) => void written.push(line) })
     log.info('no')

@@ -60,7 +60,7 @@ interface Setup {
   readonly env?: (proxy: string) => Env
 }
 
-describe.each(FAMILIES)('$name', ({ name, listener, run, success }) => {
+describe.each(FAMILIES)('the mirror connection of $name', ({ name, listener, run, success }) => {
   async function connect({ ca = String, token = TOKEN, env = (proxy) => ({ HTTPS_PROXY: `http://${proxy}` }) }: Setup) {
     await using proxy = await startProxy(Number(new URL(mirror[listener]).port))
     const files = { ca: join(mirror.folder, 'given-ca'), token: join(mirror.folder, 'given-token') }
@@ -76,30 +76,30 @@ describe.each(FAMILIES)('$name', ({ name, listener, run, success }) => {
     ['a token file with a BOM and CRLF', { token: `\ufeff${TOKEN}\r\n` }],
     ['https_proxy without a scheme', { env: (proxy) => ({ https_proxy: proxy }) }],
     ['NO_PROXY for other hosts', { env: (proxy) => ({ HTTPS_PROXY: proxy, NO_PROXY: 'other.invalid, 10.0.0.0/8' }) }],
-  ])('can use %s', async (_form, setup) => {
+  ])('connects to the mirror with %s', async (_form, setup) => {
     expect((await connect(setup)).output).toContain(success)
   })
 
   // Doctor trusts what Terraform trusts, and Terraform reads only PEM.
   if (name !== 'doctor') {
-    test('can use a CA file in DER format', async () => {
+    test('accepts a CA file in DER format', async () => {
       expect((await connect({ ca: (pem) => new X509Certificate(pem).raw })).output).toContain(success)
     })
   }
 
-  test('can log in to the proxy', async () => {
+  test('authenticates to the proxy with the credentials in HTTPS_PROXY', async () => {
     const { output, proxy } = await connect({ env: (address) => ({ HTTPS_PROXY: `http://ada:p%40ss@${address}` }) })
     expect(output).toContain(success)
     expect(new Set(proxy.authorizations)).toEqual(new Set([`Basic ${btoa('ada:p@ss')}`]))
   })
 
-  test('can bypass the proxy for a domain in no_proxy', async () => {
+  test('bypasses the proxy for a domain in no_proxy', async () => {
     const { output, proxy } = await connect({ env: (address) => ({ HTTPS_PROXY: address, no_proxy: '.invalid' }) })
     expect(output).toMatch(/ENOTFOUND|EAI_AGAIN/)
     expect(proxy.asked).toEqual([])
   })
 
-  test('can say that a token file is saved as UTF-16', async () => {
+  test('reports that a token file is saved as UTF-16', async () => {
     expect((await connect({ token: Buffer.from(`\ufeff${TOKEN}`, 'utf16le') })).output).toContain('save it as UTF-8')
   })
 })

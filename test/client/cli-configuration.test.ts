@@ -19,7 +19,7 @@ test('HCP Terraform keeps its other services even if its token is not in the CLI
 test.each([
   'provider_installation {\n  network_mirror { url = "https://corp.example.test/" }\n}',
   'host "registry.terraform.io" {\n  services = { "providers.v1" = "https://corp.example.test/" }\n}',
-])("only a mirror that was named replaces the user's own: %j", async (text) => {
+])("only an explicitly chosen mirror replaces the user's own mirror configuration: %j", async (text) => {
   const user = parseHcl1(text).root.items
   const redirect = async (isImplied: boolean) => {
     const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'], isImplied }
@@ -30,7 +30,7 @@ test.each([
   expect(await redirect(false)).not.toContain(formatHcl1(user))
 })
 
-test('a copy of the CLI configuration names the same files with OCI credentials', async () => {
+test('relative paths of OCI credential files become absolute in the copied CLI configuration', async () => {
   await using directory = await mkdtempDisposable(join(tmpdir(), 'cli-configuration-'))
   const file = join(directory.path, 'tofurc')
   await writeFile(file, 'oci_default_credentials {\n  docker_style_config_files = ["auth.json", "/etc/auth.json"]\n}\n')
@@ -38,7 +38,7 @@ test('a copy of the CLI configuration names the same files with OCI credentials'
   expect(formatHcl1(items)).toContain(`["${directory.path}/auth.json", "/etc/auth.json"]`)
 })
 
-test("a plugin cache stays if its name only resembles that of Terragrunt's own", () => {
+test("only Terragrunt's automatic plugin cache is disabled, not one with a similar path", () => {
   const env = { TF_PLUGIN_CACHE_DIR: '/repo/.terragrunt-cache/providers' }
   expect(withoutAutomaticCache(env)).toEqual(env)
   expect(withoutAutomaticCache({ TF_PLUGIN_CACHE_DIR: '/home/a/.cache/terragrunt/providers' })).toEqual({})

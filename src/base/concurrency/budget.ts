@@ -1,6 +1,6 @@
 import { MirrorError } from '../errors.ts'
 
-/** The size of a `Budget`, and how much work may wait for it. */
+/** The size of a `ResourceBudget`, and how much work may wait for it. */
 export interface BudgetOptions {
   /** What is limited, as a plural noun for messages: `git processes`. */
   readonly name: string
@@ -11,12 +11,12 @@ export interface BudgetOptions {
   readonly maxWaiting?: number
 }
 
-/** A part of a `Budget`. Disposing returns it; disposing again does nothing. */
+/** A part of a `ResourceBudget`. Disposing of it releases the amount, and is idempotent. */
 export interface Share extends Disposable {
   /**
-   * Changes the amount, for work whose size shows only as it runs. Never waits, because holders that wait for each other
-   * would deadlock.
-   * @throws MirrorError `OVERLOADED` if the increase is not free; the share then keeps its amount
+   * Changes the amount, for work whose size is not known in advance. Never waits, because holders that wait for each
+   * other would deadlock.
+   * @throws MirrorError `OVERLOADED` if the increase is not available. The share then keeps its amount.
    */
   resize(amount: number): void
 }
@@ -27,8 +27,8 @@ interface Waiter {
 }
 
 /**
- * A total for a resource that concurrent work shares. Waiting callers are admitted in order, but a small amount that fits
- * passes a large one that does not. An amount above the total counts as the total, so that work runs alone.
+ * A weighted semaphore for a resource that concurrent work shares. Waiting callers are admitted in order, but a small
+ * amount that fits overtakes a large one that does not. An amount above the total is capped, so that work runs alone.
  */
 export class Budget {
   readonly #options: Required<BudgetOptions>
@@ -40,15 +40,18 @@ export class Budget {
     this.#free = options.total
   }
 
-  /** @throws MirrorError `OVERLOADED` after `maxWaitMs`, or at once if too many wait; the reason of `signal` */
+  /**
+   * @throws MirrorError `OVERLOADED` after `maxWaitMs`, or immediately if too many callers are waiting
+   * @throws the abort reason of `signal`
+   */
   async acquire(amount = 1, signal?: AbortSignal): Promise<Share> {
     signal?.throwIfAborted()
     const { total, maxWaitMs, maxWaiting } = this.#options
-    const wanted = Math.min(amount, total)
-    if (wanted <= this.#free) return this.#take(wanted)
+    const requested = Math.min(amount, total)
+    if (requested <= this.#free) return this.#take(requested)
     if (this.#waiting.size >= maxWaiting) throw overloaded(this.#options.name)
     const { promise, resolve, reject } = Promise.withResolvers<Share>()
-    const waiter = { amount: wanted, admit: () => resolve(this.#take(wanted)) }
+    const waiter = { amount: requested, admit: () => resolve(this.#take(requested)) }
     const giveUp = (): void => {
       this.#waiting.delete(waiter)
       reject(signal?.aborted ? signal.reason : overloaded(this.#options.name))
@@ -86,7 +89,7 @@ export class Budget {
   }
 }
 
-/** The error for work beyond a total. `name` is as in `BudgetOptions`. */
+/** The error for work that exceeds a limit. `name` is a plural noun, such as `git processes`. */
 export function overloaded(name: string): MirrorError<'OVERLOADED'> {
   return new MirrorError('OVERLOADED', `this mirror is at its limit for ${name}; try again shortly`, { limit: name })
 }

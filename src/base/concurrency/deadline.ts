@@ -1,4 +1,4 @@
-/** A moment by which work must be done, as a signal and as time left. */
+/** The time by which work must be done, as an abort signal and as the remaining time. */
 export interface Deadline {
   readonly signal: AbortSignal
   remainingMs(): number

@@ -1,5 +1,4 @@
 export interface EachOptions {
-  /** How many items are worked on in parallel. */
   readonly atOnce: number
   /** Starts no further item once it aborts. */
   readonly signal: AbortSignal

@@ -6,18 +6,18 @@ import { type Flight, type FlightOptions, SingleFlight } from './single-flight.t
 import { untilAborted } from './until-aborted.ts'
 
 export interface RevalidationTimes {
-  /** A cached value is used without querying its origin. */
+  /** How long a cached value is used without querying its origin. */
   readonly freshForMs: number
-  /** How long after the start of a refresh callers get the cached value, stale. */
+  /** How long callers wait, from the start of a refresh, before they get the stale value. */
   readonly graceMs: number
-  /** After a failed refresh, the cached value is served stale without querying its origin. */
+  /** How long after a failed refresh the stale value is served without querying its origin. */
   readonly backOffMs: number
 }
 
 export interface Refresh<T> {
   /** Fetches and stores a new value. Any MirrorError counts as an outage. */
   readonly fetch: (abandoned: AbortSignal) => Promise<T>
-  /** As in `SingleFlight.run`. */
+  /** Fires when the caller no longer needs the value. See `SingleFlight.run`. */
   readonly leaving: AbortSignal | undefined
   /** Ends the caller's wait with `timeoutError`. The refresh continues. */
   readonly deadline: AbortSignal
@@ -31,7 +31,7 @@ export interface Revalidated<T> {
   readonly staleForMs?: number
 }
 
-/** Whether a refresh has ended in time, by the length of the period. All its callers share these timers. */
+/** For each grace period in ms, whether the refresh ended within it. All callers of a refresh share these timers. */
 type GracePeriods = Map<number, Promise<boolean>>
 
 /** Stale-while-revalidate, with one refresh for each key at a time. Callers store the values. */

@@ -2,7 +2,7 @@ interface WorkCounter {
   count(change: 1 | -1): void
 }
 
-/** A piece of work that several callers may wait for. `Progress` is what they can see of it while it runs. */
+/** Running work that several callers may wait for. `Progress` is the state that they can observe while it runs. */
 export interface Flight<T, Progress = undefined> {
   /** Settles when the work does. */
   readonly done: Promise<T>
@@ -15,18 +15,18 @@ export interface Flight<T, Progress = undefined> {
 }
 
 export interface FlightOptions<Progress> {
-  /** Creates the progress of one piece of work. Default: there is none. */
+  /** Creates the progress object of one run. By default there is none. */
   readonly createProgress?: () => Progress
-  /** Counts the work that clients wait for: that of callers without `leaving`. */
+  /** Counts the work that clients wait for, which is the work of callers without a `cancelSignal`. */
   readonly clientWork?: WorkCounter | undefined
 }
 
 /**
- * Runs one piece of work per key at a time. Callers that come while it runs share its result or its failure; the next
+ * Deduplicates concurrent work by key. Callers that arrive while the work runs share its result or error. The next
  * caller after that starts it again.
  */
 export class SingleFlight<T, Progress = undefined> {
-  readonly #running = new Map<string, Running<T, Progress>>()
+  readonly #running = new Map<string, RunningWork<T, Progress>>()
   /** Includes abandoned work that has not ended yet. */
   readonly #all = new Set<Promise<T>>()
   readonly #options: FlightOptions<Progress>
@@ -40,9 +40,9 @@ export class SingleFlight<T, Progress = undefined> {
   }
 
   /**
-   * Joins the running work for `key`, or starts it. `leaving` fires when the caller loses interest. When all callers have
-   * left, the signal of the work fires with the same reason, and the next caller starts new work. A caller without
-   * `leaving` keeps the work running to its end.
+   * Joins the running work for `key`, or starts it. When the `cancelSignal` of every caller has fired, the work is
+   * aborted with the same reason, and the next caller starts new work. A caller without a `cancelSignal` keeps the work
+   * running to completion.
    */
   run(
     key: string,
@@ -60,7 +60,7 @@ export class SingleFlight<T, Progress = undefined> {
     while (this.#all.size > 0) await Promise.allSettled(this.#all)
   }
 
-  #begin(key: string, work: (progress: Progress, signal: AbortSignal) => Promise<T>): Running<T, Progress> {
+  #begin(key: string, work: (progress: Progress, signal: AbortSignal) => Promise<T>): RunningWork<T, Progress> {
     const progress = this.#options.createProgress?.() as Progress
     const abandoned = new AbortController()
     const done = Promise.resolve(progress)
@@ -72,7 +72,7 @@ export class SingleFlight<T, Progress = undefined> {
       })
     // Callers handle a failure; if no one waits any more, it must not become an unhandled rejection.
     done.catch(() => undefined)
-    const running = new Running(done, progress, { abandoned, clientWork: this.#options.clientWork })
+    const running = new RunningWork(done, progress, { abandoned, clientWork: this.#options.clientWork })
     const end = (): void => {
       if (this.#running.get(key) === running) this.#running.delete(key)
     }
@@ -83,16 +83,16 @@ export class SingleFlight<T, Progress = undefined> {
   }
 }
 
-/** One piece of work, and the callers that are still interested in it. */
-class Running<T, Progress> {
+/** One run of the work, and the callers that still wait for it. */
+class RunningWork<T, Progress> {
   readonly done: Promise<T>
   readonly progress: Progress
   readonly #startedAt = performance.now()
   readonly #abandoned: AbortController
   readonly #clientWork: WorkCounter | undefined
-  /** At least one caller cannot leave, so the work runs to its end. */
-  #stays = false
-  readonly #mayLeave = new Map<AbortSignal, () => void>()
+  /** At least one caller cannot cancel, so the work runs to completion. */
+  #mustFinish = false
+  readonly #cancelListeners = new Map<AbortSignal, () => void>()
 
   constructor(
     done: Promise<T>,
@@ -110,29 +110,29 @@ class Running<T, Progress> {
   }
 
   join(leaving: AbortSignal | undefined): void {
-    if (leaving === undefined) this.#stay()
+    if (leaving === undefined) this.#keepRunning()
     else if (leaving.aborted) this.#leave(leaving)
-    else if (!this.#mayLeave.has(leaving)) {
+    else if (!this.#cancelListeners.has(leaving)) {
       const leave = (): void => this.#leave(leaving)
-      this.#mayLeave.set(leaving, leave)
+      this.#cancelListeners.set(leaving, leave)
       leaving.addEventListener('abort', leave, { once: true })
     }
   }
 
   end(): void {
-    for (const [signal, leave] of this.#mayLeave) signal.removeEventListener('abort', leave)
-    this.#mayLeave.clear()
-    if (this.#stays) this.#clientWork?.count(-1)
+    for (const [signal, leave] of this.#cancelListeners) signal.removeEventListener('abort', leave)
+    this.#cancelListeners.clear()
+    if (this.#mustFinish) this.#clientWork?.count(-1)
   }
 
-  #stay(): void {
-    if (this.#stays) return
-    this.#stays = true
+  #keepRunning(): void {
+    if (this.#mustFinish) return
+    this.#mustFinish = true
     this.#clientWork?.count(1)
   }
 
   #leave(signal: AbortSignal): void {
-    this.#mayLeave.delete(signal)
-    if (!this.#stays && this.#mayLeave.size === 0) this.#abandoned.abort(signal.reason)
+    this.#cancelListeners.delete(signal)
+    if (!this.#mustFinish && this.#cancelListeners.size === 0) this.#abandoned.abort(signal.reason)
   }
 }

@@ -4,7 +4,7 @@ import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker, workerD
 const GRACE_MS = 5_000
 
 /** What a thread gets as its `workerData`. */
-interface StopLine {
+interface StopChannel {
   /** Any message tells the thread to exit. */
   readonly requests: MessagePort
   /** The thread sets this to 1 when it exits. An exiting process can wait for shared memory, but not for events. */
@@ -19,26 +19,26 @@ interface ThreadOptions {
 }
 
 /**
- * A worker thread that exits by itself, between two turns of its event loop. Its script must call `exitWhenAsked`.
- *
+ * A worker thread that exits by itself, between two ticks of its event loop. Its script must call
+ * `exitThreadOnStopRequest`.
  * `terminate()` interrupts a thread at any instruction, and so does the end of the process. If the thread has created a
- * native object and not yet initialized it, such as a zlib stream, Node.js aborts the whole process. So the thread is
- * asked first in both cases.
+ * native object and not yet initialized it, such as a zlib stream, Node.js aborts the whole process. So in both cases,
+ * the thread first gets a stop request.
  */
 export class StoppableThread extends Worker {
   static readonly #running = new Set<StoppableThread>()
-  readonly #line: StopLine
+  readonly #stopChannel: StopChannel
   readonly #graceMs: number
 
   constructor(entry: URL, { maxHeapMb, maxYoungMb, graceMs = GRACE_MS }: ThreadOptions) {
     const { port1, port2 } = new MessageChannel()
     const exited = new Int32Array(new SharedArrayBuffer(4))
     super(entry, {
-      workerData: { requests: port2, exited } satisfies StopLine,
+      workerData: { requests: port2, exited } satisfies StopChannel,
       transferList: [port2],
       resourceLimits: { maxOldGenerationSizeMb: maxHeapMb, maxYoungGenerationSizeMb: maxYoungMb },
     })
-    this.#line = { requests: port1, exited }
+    this.#stopChannel = { requests: port1, exited }
     this.#graceMs = graceMs
     const running = StoppableThread.#running
     if (running.size === 0) process.on('exit', StoppableThread.#stopAll)
@@ -53,7 +53,7 @@ export class StoppableThread extends Worker {
   async stop(): Promise<void> {
     if (!StoppableThread.#running.has(this)) return
     this.ref()
-    this.#line.requests.postMessage('stop')
+    this.#stopChannel.requests.postMessage('stop')
     const timer = setTimeout(() => void this.terminate(), this.#graceMs)
     await new Promise((resolve) => this.once('exit', resolve))
     clearTimeout(timer)
@@ -61,23 +61,23 @@ export class StoppableThread extends Worker {
 
   /** Blocks until all threads have exited, for one grace period at most. */
   static #stopAll(): void {
-    const asked = performance.now()
-    for (const worker of StoppableThread.#running) worker.#line.requests.postMessage('stop')
+    const requestedAt = performance.now()
+    for (const worker of StoppableThread.#running) worker.#stopChannel.requests.postMessage('stop')
     for (const worker of StoppableThread.#running) {
-      Atomics.wait(worker.#line.exited, 0, 0, asked + worker.#graceMs - performance.now())
+      Atomics.wait(worker.#stopChannel.exited, 0, 0, requestedAt + worker.#graceMs - performance.now())
     }
   }
 }
 
 /** The thread's side of `StoppableThread`. Call it before any work. It does not keep the thread alive. */
 export function exitWhenAsked(): void {
-  const { requests, exited } = workerData as StopLine
+  const { requests, exited } = workerData as StopChannel
   process.once('exit', () => {
     Atomics.store(exited, 0, 1)
     Atomics.notify(exited, 0)
   })
-  // A thread that was stopped while it loaded must not begin its job: a file that is still being opened would stay open.
-  // In a worker, `process.exit` ends only the thread.
+  // A thread that was stopped while loading must not begin its job, or a file that is still being opened would leak. In
+  // a worker, `process.exit` ends only the thread.
   if (receiveMessageOnPort(requests) !== undefined) process.exit()
   requests.once('message', () => process.exit())
   requests.unref()

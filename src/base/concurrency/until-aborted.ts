@@ -1,7 +1,6 @@
 /**
- * Waits for work that others may want too, until `signal` fires. The work itself continues.
- * Without a signal, it just waits.
- * @throws what `createError` returns, by default the reason of the signal; what `work` throws
+ * Waits for shared work until `signal` fires. The work itself continues. Without a signal, it just waits.
+ * @throws the result of `createError`, by default the abort reason; any error of `work`
  */
 export async function untilAborted<T>(
   work: Promise<T>,

@@ -5,7 +5,7 @@ import { MirrorError } from '../errors.ts'
 import { ignoreFixedMode } from '../runtime/file-mode.ts'
 import { describeErrno, errnoOf } from './storage-error.ts'
 
-const TEMPORARY = '.tmp'
+const TEMPORARY_SUFFIX = '.tmp'
 
 /** Readable by the owner only, or by everyone. */
 export type FileMode = 0o600 | 0o644
@@ -13,7 +13,7 @@ export type FileMode = 0o600 | 0o644
 export interface AtomicFolderOptions {
   /** Whether only its owner can open the directory, or everyone. */
   readonly mode: 0o700 | 0o755
-  /** What is kept there, for messages, such as `the TLS keys are`. */
+  /** Describes the contents in error messages, such as `the TLS keys are`. */
   readonly content: string
 }
 
@@ -29,13 +29,16 @@ export class AtomicFolder {
     this.#content = content
   }
 
-  /** Creates the directory if needed, sets its mode, and deletes what a crash left behind. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Creates the directory if needed, sets its mode, and deletes temporary files left by a crash.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async prepare(): Promise<void> {
-    await this.#guard(`prepare ${this.path}`, async () => {
+    await this.#withStorageErrors(`prepare ${this.path}`, async () => {
       await mkdir(this.path, { recursive: true, mode: this.#mode })
       await chmod(this.path, this.#mode).catch(ignoreFixedMode)
       for (const name of await readdir(this.path)) {
-        if (name.endsWith(TEMPORARY)) await rm(this.file(name), { force: true })
+        if (name.endsWith(TEMPORARY_SUFFIX)) await rm(this.file(name), { force: true })
       }
     })
   }
@@ -46,7 +49,7 @@ export class AtomicFolder {
 
   /** Undefined if there is no such file. @throws MirrorError `STORAGE_FAILED` */
   read(name: string): Promise<string | undefined> {
-    return this.#guard(`read ${this.file(name)}`, () =>
+    return this.#withStorageErrors(`read ${this.file(name)}`, () =>
       readFile(this.file(name), 'utf8').catch((error: unknown) => {
         if (errnoOf(error) === 'ENOENT') return undefined
         throw error
@@ -55,19 +58,18 @@ export class AtomicFolder {
   }
 
   /**
-   * Replaces a file atomically and durably, with this mode whatever the umask. If the text is the same, only the mode is
-   * set.
+   * Replaces a file atomically and durably. `mode` ignores the umask. If the text is unchanged, only the mode is set.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
   async write(name: string, text: string, mode: FileMode): Promise<void> {
     const isCurrent = (await this.read(name)) === text
-    await this.#guard(`write ${this.file(name)}`, () =>
+    await this.#withStorageErrors(`write ${this.file(name)}`, () =>
       isCurrent ? chmod(this.file(name), mode).catch(ignoreFixedMode) : this.#replace(name, text, mode),
     )
   }
 
   async #replace(name: string, text: string, mode: FileMode): Promise<void> {
-    const temporary = this.file(`${name}.${randomBytes(6).toString('hex')}${TEMPORARY}`)
+    const temporary = this.file(`${name}.${randomBytes(6).toString('hex')}${TEMPORARY_SUFFIX}`)
     try {
       await writeDurably(temporary, text, mode)
       await rename(temporary, this.file(name))
@@ -81,7 +83,7 @@ export class AtomicFolder {
     await directory.sync()
   }
 
-  #guard<T>(operation: string, work: () => Promise<T>): Promise<T> {
+  #withStorageErrors<T>(operation: string, work: () => Promise<T>): Promise<T> {
     return work().catch((error: unknown) => {
       const code = describeErrno(error)
       const isFull = code === 'ENOSPC' || code === 'EDQUOT'

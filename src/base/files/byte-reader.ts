@@ -1,4 +1,4 @@
-/** Reads a stream in parts of any length. One read at a time. Every read throws what the stream throws. */
+/** Reads a stream in chunks of any length. Reads must not overlap, and they rethrow the stream's errors. */
 export class ByteReader implements Disposable {
   readonly #source: AsyncIterator<Uint8Array>
   #buffered: Buffer = Buffer.alloc(0)
@@ -15,8 +15,8 @@ export class ByteReader implements Disposable {
       const { done, value } = await this.#source.next()
       if (done) break
       this.received += value.length
-      const piece = Buffer.from(value.buffer, value.byteOffset, value.length)
-      this.#buffered = this.#buffered.length === 0 ? piece : Buffer.concat([this.#buffered, piece])
+      const chunk = Buffer.from(value.buffer, value.byteOffset, value.length)
+      this.#buffered = this.#buffered.length === 0 ? chunk : Buffer.concat([this.#buffered, chunk])
     }
     return this.#buffered.subarray(0, length)
   }
@@ -25,10 +25,10 @@ export class ByteReader implements Disposable {
   async *read(length = Number.POSITIVE_INFINITY): AsyncGenerator<Buffer, boolean> {
     for (let left = length; left > 0; ) {
       if ((await this.peek(1)).length === 0) return false
-      const piece = this.#buffered.subarray(0, left)
-      this.#buffered = this.#buffered.subarray(piece.length)
-      left -= piece.length
-      yield piece
+      const chunk = this.#buffered.subarray(0, left)
+      this.#buffered = this.#buffered.subarray(chunk.length)
+      left -= chunk.length
+      yield chunk
     }
     return true
   }
@@ -39,7 +39,7 @@ export class ByteReader implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    // Not awaited, because it waits for a pending read, and the sender may be silent.
+    // Not awaited, because it waits for a pending read, and the sender may have stalled.
     this.#source.return?.().catch(() => undefined)
   }
 }

@@ -8,7 +8,7 @@ const SKIPPABLE = /^5.2a4d18/
 const RLE_BLOCK = 1
 const ZEROS = Buffer.alloc(12)
 const chunkSize = 128 * 1024
-/** The decoder keeps a window in memory. 128 MiB is enough for `--long` and `--ultra`, and is the default limit of `zstd` too. */
+/** The decoder keeps a window in memory. 128 MiB covers `--long` and `--ultra`, and is `zstd`'s default limit. */
 const params = { [constants.ZSTD_d_windowLogMax]: 27 }
 
 export function isZstd(head: Buffer): boolean {
@@ -22,8 +22,9 @@ export async function isCompressed(reader: ByteReader): Promise<boolean> {
 }
 
 /**
- * Decompresses all gzip members and zstd frames, as fast as the result is read. Ignores the zeros that tapes and `dd` add.
- * @throws what `reader` throws; Error if the data is damaged or ends early, with zlib's `code` if the decoder failed
+ * Decompresses all gzip members and zstd frames, with backpressure. Ignores the zero padding of tapes and `dd`.
+ * @throws any error of `reader`
+ * @throws Error if the data is damaged or truncated, with zlib's `code` if the decoder failed
  */
 export async function* decompress(reader: ByteReader, { ignoresTrailingData = false } = {}): AsyncGenerator<Buffer> {
   while (await skipZeros(reader)) {
@@ -39,10 +40,10 @@ export async function* decompress(reader: ByteReader, { ignoresTrailingData = fa
 
 /** False at the end of the stream. */
 async function skipZeros(reader: ByteReader): Promise<boolean> {
-  for await (const piece of reader.read()) {
-    const start = piece.findIndex((byte) => byte !== 0)
+  for await (const chunk of reader.read()) {
+    const start = chunk.findIndex((byte) => byte !== 0)
     if (start === -1) continue
-    reader.unread(piece.subarray(start))
+    reader.unread(chunk.subarray(start))
     return true
   }
   return false
@@ -51,11 +52,11 @@ async function skipZeros(reader: ByteReader): Promise<boolean> {
 /** Unlike `pipeline`, puts back the input that the decoder leaves, and yields the output that precedes an error. */
 async function* decode(decoder: Gunzip | ZstdDecompress, input: AsyncIterable<Buffer>, reader: ByteReader) {
   const feed = async (): Promise<void> => {
-    for await (const piece of input) {
+    for await (const chunk of input) {
       const before = decoder.bytesWritten
-      await new Promise((resolve) => decoder.write(piece, resolve))
+      await new Promise((resolve) => decoder.write(chunk, resolve))
       const used = decoder.bytesWritten - before
-      if (used < piece.length) return reader.unread(piece.subarray(used))
+      if (used < chunk.length) return reader.unread(chunk.subarray(used))
     }
     decoder.end()
   }
@@ -71,8 +72,8 @@ async function* decode(decoder: Gunzip | ZstdDecompress, input: AsyncIterable<Bu
 }
 
 /**
- * The bytes of one zstd frame (RFC 8878, section 3.1.1). Some versions of Node.js 24 silently stop after the first frame, and
- * accept a truncated frame.
+ * The bytes of one zstd frame (RFC 8878, section 3.1.1). Some versions of Node.js 24 silently stop after the first
+ * frame, and accept a truncated frame.
  */
 async function* readFrame(reader: ByteReader): AsyncGenerator<Buffer> {
   const flags = (await reader.peek(5)).readUInt8(4)

@@ -1,5 +1,5 @@
-/** The beginning of a stream, which is then closed. Empty if the stream is. */
+/** Closes the stream afterward. Returns an empty buffer for an empty stream. */
 export async function firstPiece(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
-  for await (const piece of stream) return Buffer.from(piece)
+  for await (const chunk of stream) return Buffer.from(chunk)
   return Buffer.alloc(0)
 }

@@ -18,17 +18,17 @@ const HEARTBEAT_MS = 10_000
 /** A process on another machine counts as gone after this time without a heartbeat. */
 export const SILENT_MS = 45_000
 /** An incomplete lock file is still being written, or its writer was killed. */
-const TORN_MS = 2000
+const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 /** A takeover needs milliseconds. After this time, its process was killed. */
 const TAKEOVER_MS = 5000
-const STEP_MS = 50
+const RETRY_DELAY_MS = 50
 const MAX_ATTEMPTS = 300
-const KINDS = { dataDir: 'data directory', stateDir: 'state directory' } as const
+const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory' } as const
 
 export interface FolderLockOptions {
   /** Absolute. */
   readonly folder: string
-  /** The configuration key of the directory. */
+  /** The setting that names the directory. */
   readonly key: 'dataDir' | 'stateDir'
   readonly log: Log
   /** Called once if another process takes over the directory. Then this process must stop writing. */
@@ -37,16 +37,16 @@ export interface FolderLockOptions {
   readonly heartbeatMs?: number
 }
 
-interface SeenLock {
+interface LockSnapshot {
   readonly text: string
   readonly ageMs: number
 }
 
 /**
- * The lock of a data directory or state directory, which only one process may write. The file `lock` names that process. If it has
- * ended on this machine, the lock is free at once. If it runs on another machine (on a shared volume), or the lock came with a
- * copy of the directory, it is free when its heartbeat, the time of the file, is older than 45 seconds. So the clocks of these
- * machines must agree within that time.
+ * Locks a data directory or state directory for a single writer. The file `lock` names that process. If the process has
+ * ended on this machine, the lock is free immediately. If it runs on another machine (on a shared volume), or the lock
+ * was copied with the directory, the lock is free when its heartbeat, the file's mtime, is older than 45 seconds. So
+ * the clocks of these machines must agree within that time.
  */
 export class FolderLock implements AsyncDisposable {
   readonly #file: string
@@ -69,17 +69,17 @@ export class FolderLock implements AsyncDisposable {
    */
   static async acquire(options: FolderLockOptions): Promise<FolderLock> {
     const file = join(options.folder, 'lock')
-    const us = await describeThisProcess(randomUUID(), options.folder)
-    const text = `${JSON.stringify(us, null, 2)}\n`
+    const thisProcess = await describeThisProcess(randomUUID(), options.folder)
+    const text = `${JSON.stringify(thisProcess, null, 2)}\n`
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
       const seen = await readLock(file)
       if (seen?.text === text) return new FolderLock(file, text, options)
       if (seen === undefined) continue
-      if (await isStale(seen, us, options)) await deleteIfStale(file, us, options)
-      else await delay(STEP_MS)
+      if (await isStale(seen, thisProcess, options)) await deleteIfStale(file, thisProcess, options)
+      else await delay(RETRY_DELAY_MS)
     }
-    const message = `Cannot lock ${KINDS[options.key]} ${options.folder}: other processes are trying at the same time.`
+    const message = `Cannot lock ${DIRECTORY_LABELS[options.key]} ${options.folder}: other processes are trying at the same time.`
     throw new MirrorError('CONFIGURATION', message, { key: options.key, isInUse: true })
   }
 
@@ -91,8 +91,8 @@ export class FolderLock implements AsyncDisposable {
     if ((await readLock(this.#file))?.text === this.#text) await rm(this.#file, { force: true })
   }
 
-  get #kind(): string {
-    return KINDS[this.#options.key]
+  get #label(): string {
+    return DIRECTORY_LABELS[this.#options.key]
   }
 
   #end(): void {
@@ -102,7 +102,7 @@ export class FolderLock implements AsyncDisposable {
 
   #startBeat(): void {
     this.#beat ??= this.#heartbeat()
-      .catch((error: unknown) => this.#options.log.warn({ err: error }, `cannot renew the lock of the ${this.#kind}`))
+      .catch((error: unknown) => this.#options.log.warn({ err: error }, `cannot renew the lock of the ${this.#label}`))
       .finally(() => {
         this.#beat = undefined
       })
@@ -112,12 +112,12 @@ export class FolderLock implements AsyncDisposable {
     if ((await this.#renew()) || this.#ended) return
     // The file was only deleted, not taken over.
     if (await createLock(this.#file, this.#text)) {
-      this.#options.log.warn({ lock: this.#file }, `the lock of the ${this.#kind} was missing; wrote it again`)
+      this.#options.log.warn({ lock: this.#file }, `the lock of the ${this.#label} was missing; wrote it again`)
       return
     }
     this.#end()
     const holder = (await readLock(this.#file))?.text
-    this.#options.log.fatal({ lock: this.#file, holder }, `another process has taken the ${this.#kind}`)
+    this.#options.log.fatal({ lock: this.#file, holder }, `another process has taken the ${this.#label}`)
     this.#options.onLost?.()
   }
 
@@ -126,7 +126,7 @@ export class FolderLock implements AsyncDisposable {
     if ((await readLock(this.#file))?.text !== this.#text) return false
     const now = new Date()
     const touching = utimes(this.#file, now, now).catch(async (error: unknown) => {
-      // Only the owner of a file may set its times. Where the mount options choose the owner, writing still updates them.
+      // Only a file's owner may set its times. If mount options choose the owner, a write still updates them.
       if (errnoOf(error) !== 'EPERM') throw error
       await using handle = await open(this.#file, 'r+')
       if ((await handle.readFile('utf8')) === this.#text) await handle.write(this.#text, 0)
@@ -155,53 +155,57 @@ async function createLock(file: string, text: string): Promise<boolean> {
   }
 }
 
-async function readLock(file: string): Promise<SeenLock | undefined> {
+async function readLock(file: string): Promise<LockSnapshot | undefined> {
   const text = await unlessMissing(readFile(file, 'utf8'), undefined)
-  const facts = await unlessMissing(stat(file), undefined)
-  if (text === undefined || facts === undefined) return undefined
-  return { text, ageMs: Date.now() - facts.mtimeMs }
+  const stats = await unlessMissing(stat(file), undefined)
+  if (text === undefined || stats === undefined) return undefined
+  return { text, ageMs: Date.now() - stats.mtimeMs }
 }
 
 /** @throws MirrorError `CONFIGURATION` if the holder is still running. */
-async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLockOptions): Promise<boolean> {
+async function isStale(
+  seen: LockSnapshot,
+  thisProcess: LockHolder,
+  { folder, key }: FolderLockOptions,
+): Promise<boolean> {
   const holder = parseLockHolder(seen.text)
-  if (holder === undefined) return seen.ageMs > TORN_MS
-  const here = isOnThisMachine(holder, us)
-  // The lock came with a copy, and its heartbeats go to the original directory. A share that is mounted twice looks the same.
-  const isCopy = here && isOfOtherDirectory(holder, us)
-  const isSilent = seen.ageMs > SILENT_MS
-  if (here && !isCopy ? !(await isAlive(holder, us)) : isSilent) return true
+  if (holder === undefined) return seen.ageMs > INCOMPLETE_LOCK_TIMEOUT_MS
+  const isLocal = isOnThisMachine(holder, thisProcess)
+  // The lock was copied, and its heartbeats go to the original directory. A share mounted twice looks the same.
+  const isCopy = isLocal && isOfOtherDirectory(holder, thisProcess)
+  const hasTimedOut = seen.ageMs > SILENT_MS
+  if (isLocal && !isCopy ? !(await isAlive(holder, thisProcess)) : hasTimedOut) return true
   const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
   const again = `start again in ${SILENT_MS / 1000} seconds`
   const advice = isCopy
     ? `If this directory is a copy of that process's directory, delete the lock file, or ${again}`
-    : here
+    : isLocal
       ? `Stop that process, or choose another ${key}`
       : `If that machine is gone, ${again}`
-  const message = `Only one process may write to a ${KINDS[key]}, and ${who} (lock file ${join(folder, 'lock')}). ${advice}.`
+  const message = `Only one process may write to a ${DIRECTORY_LABELS[key]}, and ${who} (lock file ${join(folder, 'lock')}). ${advice}.`
   throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
 }
 
 /**
- * Deletes the lock if it is still stale. Starters do this one at a time, under a second lock file: otherwise a slow one could
- * delete the lock that a fast one has just written.
+ * Deletes the lock if it is still stale. Starting processes do this one at a time, under a second lock file. Otherwise
+ * a slow process could delete the lock that a fast one has just written.
  */
-async function deleteIfStale(file: string, us: LockHolder, options: FolderLockOptions): Promise<void> {
+async function deleteIfStale(file: string, thisProcess: LockHolder, options: FolderLockOptions): Promise<void> {
   const takeover = `${file}.takeover`
   // It is empty, so that it also fits on a full disk.
   if (!(await createLock(takeover, ''))) {
     const other = await readLock(takeover)
     if (other !== undefined && Math.abs(other.ageMs) > TAKEOVER_MS) await rm(takeover, { force: true })
-    await delay(STEP_MS)
+    await delay(RETRY_DELAY_MS)
     return
   }
   try {
     const seen = await readLock(file)
-    if (seen === undefined || !(await isStale(seen, us, options))) return
+    if (seen === undefined || !(await isStale(seen, thisProcess, options))) return
     await rm(file, { force: true })
     options.log.warn(
       { lock: file, holder: seen.text },
-      `took over the ${KINDS[options.key]} of a process that no longer runs`,
+      `took over the ${DIRECTORY_LABELS[options.key]} of a process that no longer runs`,
     )
   } finally {
     await rm(takeover, { force: true })

@@ -1,4 +1,4 @@
-/** Decodes a text file whose encoding is not declared: UTF-8 or UTF-16, with or without a byte order mark, or Windows-1252. */
+/** Detects UTF-8 or UTF-16, with or without a byte order mark, and Windows-1252. */
 export function decodeByGuess(bytes: Buffer): string {
   const [first, second] = bytes
   // Without a mark, the zero byte of an ASCII character shows the byte order.

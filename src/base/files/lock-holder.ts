@@ -5,7 +5,7 @@ import { parseJson } from '../json.ts'
 import { errnoOf } from './storage-error.ts'
 
 /** The content of a lock file: the process that has the lock. */
-export const LockHolder = z.object({
+const lockHolderSchema = z.object({
   pid: z.int().positive(),
   hostname: z.string(),
   /** ISO 8601. */
@@ -19,10 +19,13 @@ export const LockHolder = z.object({
   /** Device and inode of the directory. If they differ from the real ones, the directory is a copy. */
   folder: z.string().optional(),
 })
-export type LockHolder = z.infer<typeof LockHolder>
+export type LockHolder = z.infer<typeof lockHolderSchema>
 
-/** Describes this process, for a new lock of `folder`. @throws plain system errors */
-export async function describeThisProcess(token: string, folder: string): Promise<LockHolder> {
+/**
+ * Describes this process, for a new lock on `directory`.
+ * @throws plain system errors
+ */
+export async function describeThisProcess(token: string, directory: string): Promise<LockHolder> {
   const bootId = await findBootId()
   const start = (await findProcess(process.pid))?.start
   return {
@@ -30,7 +33,7 @@ export async function describeThisProcess(token: string, folder: string): Promis
     hostname: hostname(),
     since: new Date().toISOString(),
     token,
-    folder: await identify(folder),
+    folder: await getDirectoryId(directory),
     ...(bootId === undefined ? {} : { bootId }),
     ...(start === undefined ? {} : { processStart: start }),
   }
@@ -38,33 +41,33 @@ export async function describeThisProcess(token: string, folder: string): Promis
 
 /** Parses a lock file; undefined if it is incomplete. */
 export function parseLockHolder(text: string): LockHolder | undefined {
-  return LockHolder.safeParse(parseJson(text)).data
+  return lockHolderSchema.safeParse(parseJson(text)).data
 }
 
-/** True if the holder runs, or ran, on this machine. Only then does `isAlive` work. */
-export function isOnThisMachine(holder: LockHolder, us: LockHolder): boolean {
-  if (holder.hostname !== us.hostname) return false
-  return holder.bootId === undefined || us.bootId === undefined || holder.bootId === us.bootId
+/** True if the holder runs, or ran, on this machine. Only then does `isLockHolderAlive` work. */
+export function isOnThisMachine(holder: LockHolder, thisProcess: LockHolder): boolean {
+  if (holder.hostname !== thisProcess.hostname) return false
+  return holder.bootId === undefined || thisProcess.bootId === undefined || holder.bootId === thisProcess.bootId
 }
 
 /** True if the holder still runs: a process has its pid and its start time. */
-export async function isAlive(holder: LockHolder, us: LockHolder): Promise<boolean> {
+export async function isAlive(holder: LockHolder, thisProcess: LockHolder): Promise<boolean> {
   if (!hasProcess(holder.pid)) return false
   const found = await findProcess(holder.pid)
   // A zombie: killed, but its parent has not collected it yet.
   if (found !== undefined && 'ZX'.includes(found.state)) return false
   if (found !== undefined && holder.processStart !== undefined) return found.start === holder.processStart
   // Without start times, only this is certain: if the holder has our own pid, it is gone.
-  return holder.pid !== us.pid
+  return holder.pid !== thisProcess.pid
 }
 
 /** True if the lock came with a copy of another directory. */
-export function isOfOtherDirectory(holder: LockHolder, us: LockHolder): boolean {
-  return holder.folder !== undefined && holder.folder !== us.folder
+export function isOfOtherDirectory(holder: LockHolder, thisProcess: LockHolder): boolean {
+  return holder.folder !== undefined && holder.folder !== thisProcess.folder
 }
 
-async function identify(folder: string): Promise<string> {
-  const { dev, ino } = await stat(folder, { bigint: true })
+async function getDirectoryId(directory: string): Promise<string> {
+  const { dev, ino } = await stat(directory, { bigint: true })
   return `${dev}:${ino}`
 }
 

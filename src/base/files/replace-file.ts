@@ -5,8 +5,8 @@ import { errnoOf } from './storage-error.ts'
 const WINDOWS_WAITS_MS = [10, 30, 100, 300, 1_000]
 
 /**
- * `rename`, which on Windows fails while a reader or a virus scanner has one of the files open. It is tried again for a moment
- * there. Throws plain system errors.
+ * `rename`, with brief retries on Windows, where it fails while a reader or a virus scanner has either file open.
+ * @throws plain system errors
  */
 export async function replaceFile(from: string, to: string): Promise<void> {
   for (const waitMs of process.platform === 'win32' ? WINDOWS_WAITS_MS : []) {
@@ -21,9 +21,9 @@ export async function replaceFile(from: string, to: string): Promise<void> {
 }
 
 /**
- * Writes a file so that readers see the old or the new content, never a part. `mode` does not depend on the umask. Writers that
- * may run at the same time each need their own `partial`; with the default, the next write cleans up after a killed one.
- * Throws plain system errors, and what `content` throws.
+ * Writes a file so that readers see the old or the new content, never a part. `mode` ignores the umask. Concurrent
+ * writers each need their own `partial` path. With the default path, the next write cleans up after a killed one.
+ * @throws plain system errors, and any error of `content`
  */
 export async function writeAtomically(
   path: string,

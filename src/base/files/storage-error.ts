@@ -10,27 +10,28 @@ export function errnoOf(error: unknown): string | undefined {
   return error.code
 }
 
-/** As `errnoOf`, for a message. */
+/** Like `getErrnoCode`, but always returns text for a message. */
 export function describeErrno(error: unknown): string {
   return errnoOf(error) ?? 'unknown error'
 }
 
 /**
- * Converts a system error to a `MirrorError`: `STORAGE_FULL` for a full disk or quota, else `STORAGE_FAILED`. A `MirrorError`
- * passes through.
+ * Converts a system error to `STORAGE_FULL` for a full disk or quota, and otherwise to `STORAGE_FAILED`. A
+ * `MirrorError` passes through.
  * @param operation What failed, as a verb phrase: `write`, `set aside`.
  */
 export function storageError(operation: string, path: string, cause: unknown): MirrorError {
   if (isMirrorError(cause)) return cause
   const errno = errnoOf(cause)
-  if (errno === 'ENOSPC') return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the disk is full'), cause)
+  if (errno === 'ENOSPC')
+    return new MirrorError('STORAGE_FULL', ...messageAndFields(operation, path, 'the disk is full'), cause)
   if (errno === 'EDQUOT')
-    return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the quota is used up'), cause)
-  const why = errno === 'EXDEV' ? describeCrossing(cause as Error) : (errno ?? messageOf(cause))
-  return new MirrorError('STORAGE_FAILED', ...words(operation, path, why), cause)
+    return new MirrorError('STORAGE_FULL', ...messageAndFields(operation, path, 'the quota is used up'), cause)
+  const why = errno === 'EXDEV' ? describeCrossDeviceError(cause as Error) : (errno ?? messageOf(cause))
+  return new MirrorError('STORAGE_FAILED', ...messageAndFields(operation, path, why), cause)
 }
 
-/** Runs `action`, and converts its errors with `storageError`. */
+/** Runs `action`, and converts its errors with `toStorageError`. */
 export async function withStorageErrors<T>(operation: string, path: string, action: () => Promise<T>): Promise<T> {
   try {
     return await action()
@@ -50,10 +51,10 @@ export async function unlessMissing<T, F>(action: Promise<T>, fallback: F): Prom
 }
 
 /** Node.js adds both paths to the error of a rename or link. */
-function describeCrossing({ path = '.', dest = '.' }: Error & { path?: string; dest?: string }): string {
+function describeCrossDeviceError({ path = '.', dest = '.' }: Error & { path?: string; dest?: string }): string {
   return `${dirname(path)} and ${dirname(dest)} are on different file systems or mounts (EXDEV). Put both on the same one`
 }
 
-function words(operation: string, path: string, why: string): [string, { operation: string }] {
+function messageAndFields(operation: string, path: string, why: string): [string, { operation: string }] {
   return [`Cannot ${operation} ${path}: ${why}.`, { operation }]
 }

@@ -28,7 +28,10 @@ export async function addTarFile(tar: Pack, { content, ...file }: TarFile): Prom
   await packed.promise
 }
 
-/** Packs files into a tar, as fast as the result is read. @throws what `files` throws */
+/**
+ * Packs files into a tar stream, with backpressure.
+ * @throws any error of `files`
+ */
 export async function* packTar(
   files: Iterable<TarFile> | AsyncIterable<TarFile>,
 ): AsyncGenerator<Uint8Array, void, undefined> {
@@ -54,51 +57,54 @@ export interface TarEntry {
   readonly content: AsyncIterableIterator<Uint8Array>
 }
 
-/** Reads a tar entry by entry. @throws what `archive` throws; `toError(cause)` if it is damaged, incomplete or not a tar */
+/** @throws any error of `archive`; `toError(cause)` if it is damaged, incomplete or not a tar */
 export async function* unpackTar(
   archive: AsyncIterable<Uint8Array>,
   toError: (cause: unknown) => Error,
 ): AsyncGenerator<TarEntry, void, undefined> {
   const extract = createExtract()
-  let broken: unknown
+  let sourceError: unknown
   const reading = pipeline(
     async function* () {
       try {
         yield* archive
       } catch (error) {
         // Thrown later, because it would discard complete entries that wait to be read.
-        broken = error
+        sourceError = error
       }
     },
     extract as unknown as Writable,
   )
   reading.catch(() => undefined)
-  const explain = (error: unknown): unknown => broken ?? (isMirrorError(error) ? error : toError(error))
+  const mapError = (error: unknown): unknown => sourceError ?? (isMirrorError(error) ? error : toError(error))
   try {
     for await (const entry of extract) {
-      const content = explained(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, explain)
+      const content = withMappedErrors(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, mapError)
       const { name, type, size = 0 } = entry.header
       yield { name, isFile: type === 'file', isDirectory: type === 'directory', size, content }
       while ((await content.next()).done !== true);
     }
     await reading
-    if (broken !== undefined) throw broken
+    if (sourceError !== undefined) throw sourceError
   } catch (error) {
-    throw explain(error)
+    throw mapError(error)
   } finally {
     extract.destroy()
   }
 }
 
 /** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */
-function explained(content: AsyncIterator<Uint8Array>, explain: (error: unknown) => unknown): TarEntry['content'] {
+function withMappedErrors(
+  content: AsyncIterator<Uint8Array>,
+  mapError: (error: unknown) => unknown,
+): TarEntry['content'] {
   return {
     [Symbol.asyncIterator]() {
       return this
     },
     next: () =>
       content.next().catch((error: unknown) => {
-        throw explain(error)
+        throw mapError(error)
       }),
   }
 }

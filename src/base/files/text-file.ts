@@ -1,24 +1,24 @@
 import { readFile } from 'node:fs/promises'
 import { describeErrno } from './storage-error.ts'
 
-/** The text of a file that people wrote, or why it has none: words that follow its name in a message. */
+/** The text of a user's file, or a `problem`, which follows the file's name in a message. */
 export type DecodedText =
   | { readonly text: string; readonly hasByteOrderMark: boolean }
   | { readonly problem: string; readonly isBinary?: true }
 
-/** How files begin that are often saved in the place of a text. */
-const OTHER_KINDS: readonly { readonly start: readonly number[]; readonly name: string }[] = [
+/** The magic bytes of formats that are often saved by mistake instead of a text file. */
+const BINARY_SIGNATURES: readonly { readonly start: readonly number[]; readonly name: string }[] = [
   { start: [0x1f, 0x8b], name: 'a gzip archive' },
   { start: [0x50, 0x4b, 0x03, 0x04], name: 'a zip archive' },
   { start: [0x25, 0x50, 0x44, 0x46], name: 'a PDF' },
 ]
 
 /**
- * Decodes a text file of any kind: configuration, client configuration, lock file, `.tf`, list, token. UTF-8 without its
- * byte order mark; bytes that are no UTF-8 become U+FFFD. UTF-16, web pages and binary files are named as what they are.
+ * Decodes a user's text file, such as a configuration, lock file, list or token, as UTF-8. Strips the byte order mark,
+ * and replaces invalid bytes with U+FFFD. Reports UTF-16, web pages and binary files as a `problem`.
  */
 export function decodeText(bytes: Uint8Array): DecodedText {
-  const other = OTHER_KINDS.find(({ start }) => start.every((byte, index) => bytes[index] === byte))
+  const other = BINARY_SIGNATURES.find(({ start }) => start.every((byte, index) => bytes[index] === byte))
   if (other !== undefined) return { problem: `is ${other.name}, not a text file` }
   if (isUtf16(bytes)) return { problem: 'is saved as UTF-16; save it as UTF-8' }
   if (bytes.includes(0)) return { problem: 'is a binary file, not a text file', isBinary: true }
@@ -39,7 +39,7 @@ export function loadText(path: string): Promise<DecodedText & { readonly errno?:
   })
 }
 
-/** By its byte order mark, or because every other of the first bytes is zero, as in plain English text. */
+/** Checks for a byte order mark, or for a zero in every second byte at the start, as in plain English text. */
 function isUtf16(bytes: Uint8Array): boolean {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff)) return true

@@ -1,15 +1,15 @@
 /**
- * Host and port of a server in one spelling, always with the port: `registry.acme.example:443`. Key of credentials,
- * proxies and rate limits.
+ * A normalized host that always has its port: `registry.acme.example:443`. Credentials, proxies and rate limits are
+ * keyed by it.
  */
 export type Authority = string
 
-/** The authority that a URL connects to. */
+/** The host and port that a URL connects to. */
 export function authorityOf(url: URL): Authority {
   return `${url.hostname}:${url.port || (url.protocol === 'http:' ? '80' : '443')}`
 }
 
-/** The authority of a configured `host[:port]`. The default port is 443, so a name alone never covers plain http. */
+/** Normalizes a configured `host[:port]`. The default port is 443, so a name alone never covers plain http. */
 export function parseAuthority(host: string): Authority {
   const url = URL.parse(`https://${host}/`)
   return url === null ? host.toLowerCase() : authorityOf(url)

@@ -7,8 +7,8 @@ import { errnoOf } from '../files/storage-error.ts'
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
 /**
- * The CA certificates that are trusted without configuration, as PEM: those of Node.js, and those of this machine as Go programs
- * find them (the system's store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
+ * The CA certificates that are trusted by default, as PEM: those of Node.js, and the machine's as Go finds them (the
+ * system store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
  */
 export function listPublicRoots(): string[] {
   return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]

@@ -7,9 +7,9 @@ import { decodePercent } from './basic-login.ts'
 import { isLoopbackUrl } from './loopback.ts'
 import { createProxySelector } from './proxy.ts'
 
-/*
- * How every command reaches a mirror. Errors are those of the system, and each command explains them in its own words. It uses
- * Node's own client because undici takes longer to load than all the rest of `exec`.
+/**
+ * The HTTP transport from every command to a mirror. It throws system errors, and each command has its own messages for
+ * them. It uses Node's client, because undici takes longer to load than all the rest of `exec`.
  */
 
 export interface TransportRequest {
@@ -42,7 +42,8 @@ export function createAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
 }
 
 /**
- * Reads the variables as Terraform does. Node.js ignores a proxy without a scheme, and subdomains and networks in `NO_PROXY`.
+ * Reads the proxy variables as Terraform does. Node.js itself ignores a proxy without a scheme, and subdomains and
+ * networks in `NO_PROXY`.
  * @throws MirrorError `CONFIGURATION` if the proxy cannot be used
  */
 export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
@@ -54,10 +55,11 @@ export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
   const proxy = createProxySelector({ httpProxy: text, httpsProxy: text, noProxy }).find(url)
   if (proxy === undefined) return undefined
   if (proxy.kind === 'http') {
-    const named = new URL(text.includes('://') ? text : `http://${text}`)
+    const proxyUrl = new URL(text.includes('://') ? text : `http://${text}`)
     // Node.js throws for a login with a "%" that starts no escape.
-    for (const part of ['username', 'password'] as const) named[part] = encodeURIComponent(decodePercent(named[part]))
-    return { [name]: named.href }
+    for (const part of ['username', 'password'] as const)
+      proxyUrl[part] = encodeURIComponent(decodePercent(proxyUrl[part]))
+    return { [name]: proxyUrl.href }
   }
   const message = `${name} names a SOCKS proxy, which this command cannot use; name an HTTP proxy, or add ${url.hostname} to NO_PROXY`
   throw new MirrorError('CONFIGURATION', message, {})
@@ -73,10 +75,10 @@ export function sendHttp(
   { body, connectMs, silenceMs, agent, ...options }: TransportRequest = {},
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const place = target instanceof URL ? urlToHttpOptions(target) : target
-    const send = place.protocol === 'https:' ? httpsRequest : httpRequest
-    // Only `timeout` closes the connection to a silent proxy, which would keep the process alive.
-    const request = send({ ...place, ...options, agent: agent ?? false, timeout: connectMs }, resolve)
+    const destination = target instanceof URL ? urlToHttpOptions(target) : target
+    const send = destination.protocol === 'https:' ? httpsRequest : httpRequest
+    // Only `timeout` closes the connection to an unresponsive proxy, which would keep the process alive.
+    const request = send({ ...destination, ...options, agent: agent ?? false, timeout: connectMs }, resolve)
     const fail = (error: Error): void => {
       clearTimeout(connecting)
       reject(Object.assign(error, { sentBytes: request.socket?.bytesWritten }))

@@ -4,7 +4,7 @@ import { type BasicLogin, findLogin, withoutLogin } from './basic-login.ts'
 
 const DEFAULT_PORT = '1080'
 
-/** A SOCKS 5 proxy. It also looks up the names of hosts, as Go programs have it. */
+/** A SOCKS 5 proxy. As with Go programs, the proxy resolves host names. */
 export interface SocksProxy {
   readonly kind: 'socks5'
   /** With its port, and without the login. */

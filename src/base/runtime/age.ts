@@ -1,6 +1,6 @@
 /**
- * True if something of this age is younger than `limitMs`. A negative age means that the clock was set back; then it is
- * not young, or it could stay young for years.
+ * True if `ageMs` is below `limitMs`. A negative age means that the clock was set back. It counts as stale, or the
+ * value could stay fresh for years.
  */
 export function isYoung(ageMs: number, limitMs: number): boolean {
   return ageMs >= 0 && ageMs < limitMs

@@ -1,16 +1,16 @@
 import { ChildProcess, type IOType } from 'node:child_process'
 import { fstatSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 
-/*
- * What a process gets from its caller and must pass on, although Node.js does not: descriptors above 2, and variables that
- * are not valid UTF-8.
+/**
+ * Passes on to child processes what Node.js would not: inherited file descriptors above 2, and environment variables
+ * that are not valid UTF-8.
  */
 
 let inherited: readonly number[] | undefined
 
 /**
- * The descriptors above 2 that this process was started with. The first call decides, so it must come before the program
- * opens anything.
+ * The file descriptors above 2 that this process started with. The result is cached, and the first call must come
+ * before the program opens anything.
  */
 export function listInheritedDescriptors(): readonly number[] {
   inherited ??= (process.platform === 'linux' ? listOnLinux() : listElsewhere()).filter(
@@ -22,16 +22,17 @@ export function listInheritedDescriptors(): readonly number[] {
 /** Node.js has event queues and pipes of its own. It holds both ends of those pipes, and its parent has neither. */
 function listOnLinux(): number[] {
   const own = readDescriptors('self')
-  const ofCaller = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)]
-  const isOfNode = ({ fd, target, mode }: Descriptor): boolean => {
-    // Node.js reserves one for its first socket, such as an IPC channel. Above 15, only its own are marked close-on-exec.
+  const callerDescriptors = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)]
+  const isNodeInternal = ({ fd, target, mode }: Descriptor): boolean => {
+    // Node.js reserves a descriptor for its first socket, such as an IPC channel. Above 15, only its own descriptors
+    // are marked close-on-exec.
     if (target === '/dev/null')
       return fd > 15 && /^flags:\s+\d*[2367]\d{6}$/m.test(readFileSync(`/proc/self/fdinfo/${fd}`, 'latin1'))
     if (!target.startsWith('pipe:')) return target.startsWith('anon_inode:')
     const hasBothEnds = own.some((other) => other.target === target && other.mode !== mode)
-    return hasBothEnds && !ofCaller.some((each) => each.target === target)
+    return hasBothEnds && !callerDescriptors.some((each) => each.target === target)
   }
-  return own.filter((each) => !isOfNode(each)).map(({ fd }) => fd)
+  return own.filter((each) => !isNodeInternal(each)).map(({ fd }) => fd)
 }
 
 interface Descriptor {
@@ -42,9 +43,9 @@ interface Descriptor {
 }
 
 function readDescriptors(pid: number | 'self'): Descriptor[] {
-  return attempt(() => readdirSync(`/proc/${pid}/fd`)).flatMap((name) => {
+  return listOrEmpty(() => readdirSync(`/proc/${pid}/fd`)).flatMap((name) => {
     const link = `/proc/${pid}/fd/${name}`
-    return attempt(() => [{ fd: Number(name), target: readlinkSync(link), mode: lstatSync(link).mode }])
+    return listOrEmpty(() => [{ fd: Number(name), target: readlinkSync(link), mode: lstatSync(link).mode }])
   })
 }
 
@@ -52,15 +53,15 @@ function readDescriptors(pid: number | 'self'): Descriptor[] {
 function listElsewhere(): number[] {
   if (process.platform === 'win32') return []
   const isNamed = (name: string): boolean => process.argv.some((arg) => arg.endsWith(`/dev/fd/${name}`))
-  return attempt(() => readdirSync('/dev/fd')).flatMap((name) =>
-    attempt(() => {
+  return listOrEmpty(() => readdirSync('/dev/fd')).flatMap((name) =>
+    listOrEmpty(() => {
       const found = fstatSync(Number(name))
       return found.isFile() || found.isSocket() || found.isCharacterDevice() || isNamed(name) ? [Number(name)] : []
     }),
   )
 }
 
-function attempt<T>(read: () => T[]): T[] {
+function listOrEmpty<T>(read: () => T[]): T[] {
   try {
     return read()
   } catch {
@@ -83,8 +84,8 @@ interface InheritingOptions {
 }
 
 /**
- * As `spawn`, but each variable that `env` does not change keeps its bytes. `spawn` always passes decoded copies, so this
- * changes the environment of this process for a moment, and lets the child inherit it.
+ * Like `spawn`, but each variable that `env` does not change keeps its exact bytes. `spawn` always passes decoded
+ * copies, so this briefly changes the environment of this process, and lets the child inherit it.
  */
 export function spawnInheriting(file: string, args: readonly string[], options: InheritingOptions): ChildProcess {
   const { env, stdio, ...rest } = options

@@ -5,19 +5,27 @@ import { constants } from 'node:os'
 import type { Writable } from 'node:stream'
 import { listInheritedStdio, spawnInheriting } from './inheritance.ts'
 
-const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
-/** After the launcher reports a signal, the child waits this long for its own copy: systemd signals one after the other. */
+const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = [
+  'SIGINT',
+  'SIGTERM',
+  'SIGHUP',
+  'SIGQUIT',
+  'SIGUSR1',
+  'SIGUSR2',
+  'SIGALRM',
+]
+/** How long the child waits for its own copy of a reported signal. systemd signals one process after the other. */
 const COPY_WAIT_MS = 100
-/** A signal that the child got longer than this before the report was another signal. */
+/** A signal that the child received more than this long before the launcher's report is a separate signal. */
 const REPORT_DELAY_MS = 1_000
-/** How a mirror is started: with less memory, and as fast. */
+/** With these flags and variables, a mirror uses less memory and is no slower. */
 export const FLAGS = ['--max-semi-space-size=2']
 export const VARIABLES = { MALLOC_ARENA_MAX: '2' }
 
 /**
- * Makes this process a launcher: runs the program again with the Node.js that npm installs with it, for machines whose own is
- * too old. The child has the same arguments, descriptors, terminal and process group, and the launcher ends the way the
- * child does. `variables` are added unless they are set. False if there is no such Node.js.
+ * Runs the program again with the Node.js that npm installs with it, for machines whose Node.js is too old. This
+ * process becomes a launcher, and exits the way the child does. The child has the same arguments, descriptors, terminal
+ * and process group. `variables` are added unless they are set. Returns false if there is no bundled Node.js.
  */
 export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolean {
   const node = findPackedNode()
@@ -31,7 +39,7 @@ export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolea
   const child = spawnInheriting(node, [...FLAGS, file, ...args], { env, stdio: stdio.with(fd, 'pipe') })
   const channel = (child.stdio[fd] as Writable).on('error', () => undefined)
   // Only the child can tell whether it got the signal too. Sending fails only if the child has ended.
-  for (const signal of FORWARDED) process.on(signal, () => channel.write(`"${signal}"\n`))
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, () => channel.write(`"${signal}"\n`))
   child.on('error', (error) => {
     process.stderr.write(`terramirror: cannot start ${node}: ${error.message}\n`)
     process.exitCode = 1
@@ -47,8 +55,8 @@ export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolea
 }
 
 /**
- * The child's side of `restartWithPackedNode`. A signal arrives once, whether it was sent to the launcher or to the whole
- * process group. If the launcher is killed, this process gets SIGTERM.
+ * The child's side of `restartWithBundledNode`. A signal arrives once, whether it was sent to the launcher or to the
+ * whole process group. If the launcher is killed, this process gets SIGTERM.
  */
 export function followLauncher(): void {
   const events: EventEmitter = process
@@ -57,7 +65,7 @@ export function followLauncher(): void {
   let received: { readonly signal: string; readonly at: number }[] = []
   // A listener would disable the default action of the signal.
   events.emit = (event: string, ...args: unknown[]) => {
-    if (FORWARDED.some((signal) => signal === event)) received.push({ signal: event, at: performance.now() })
+    if (FORWARDED_SIGNALS.some((signal) => signal === event)) received.push({ signal: event, at: performance.now() })
     return emit(event, ...args)
   }
   const raise = (signal: NodeJS.Signals, reportedAt: number): void => {
@@ -67,11 +75,11 @@ export function followLauncher(): void {
     else if (!emit(signal, signal)) process.kill(process.pid, signal)
   }
   process.on('message', (message) => {
-    const signal = FORWARDED.find((name) => name === message)
+    const signal = FORWARDED_SIGNALS.find((name) => name === message)
     if (signal !== undefined) setTimeout(raise, COPY_WAIT_MS, signal, performance.now())
   })
   process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'))
-  // Else it would keep a command running that has done its work.
+  // Otherwise the channel would keep a finished command alive.
   process.channel?.unref()
 }
 

@@ -2,9 +2,9 @@ import { existsSync, fstatSync, openSync, readdirSync, readSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { MirrorError } from '../errors.ts'
 
-/*
- * `npm install --global` replaces the program's directory under a running mirror: it is gone for a moment, and then has the
- * files of another version under the same names.
+/**
+ * `npm install --global` replaces the program's directory under a running mirror. The directory disappears briefly, and
+ * then has another version's files under the same names.
  */
 
 const DIRECTORY = new URL('./', import.meta.url)
@@ -12,8 +12,8 @@ const DIRECTORY = new URL('./', import.meta.url)
 const OPENPGP = 'openpgp'
 
 /**
- * Keeps the files of the bundle open, and loads code from these descriptors from now on. That costs no memory, unlike loading
- * everything at the start. Threads and child processes still start from the directory. Does nothing if run from the sources.
+ * Opens the bundle's files, and loads code from these descriptors from now on. Unlike loading everything at startup,
+ * this costs no memory. Threads and child processes still start from the directory. Does nothing when run from source.
  */
 export function pinProgramFiles(): void {
   if (import.meta.url.endsWith('.ts')) return

@@ -2,18 +2,18 @@ import { readFileSync } from 'node:fs'
 import { SourceMap } from 'node:module'
 import { attempt } from '../errors.ts'
 
-const BUNDLED_PLACE = /(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g
+const BUNDLE_POSITION = /(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g
 
 const maps = new Map<string, SourceMap | undefined>()
 
 /**
- * A stack with places in the sources instead of the bundle: `src/server/startup/server.ts:10:5`. Read when there is a bug to report:
- * with Node's own `--enable-source-maps` every start would pay for it, with 6 MB. Places without a map stay.
+ * Maps a stack trace from the bundle to the sources: `src/server/startup/server.ts:10:5`. Maps load only when a bug is
+ * reported, whereas `--enable-source-maps` would cost every start 6 MB. Positions without a map stay unchanged.
  */
 export function nameSources(stack: string): string {
-  return stack.replaceAll(BUNDLED_PLACE, (place: string, url: string, line: string, column: string) => {
+  return stack.replaceAll(BUNDLE_POSITION, (position: string, url: string, line: string, column: string) => {
     const origin = findMap(url)?.findOrigin(Number(line), Number(column))
-    if (origin === undefined || !('fileName' in origin)) return place
+    if (origin === undefined || !('fileName' in origin)) return position
     return `${origin.fileName.replace(/^(\.\.\/)+/, '')}:${origin.lineNumber}:${origin.columnNumber}`
   })
 }

@@ -2,9 +2,8 @@ import { findPackageJSON } from 'node:module'
 import { dirname } from 'node:path'
 
 /**
- * Packages that stay outside the bundle. OpenPGP.js is under the LGPL: people who get the program must be able to
- * put another version in its place. It asks for eckey-utils (secp256k1 and brainpool curves) in a way in which no
- * bundler sees it.
+ * Packages that stay outside the bundle. OpenPGP.js is under the LGPL, so users must be able to replace it with another
+ * version. It loads eckey-utils (secp256k1 and brainpool curves) in a way that no bundler detects.
  */
 export const UNBUNDLED = ['openpgp', 'eckey-utils'] as const
 

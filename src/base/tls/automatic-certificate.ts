@@ -18,11 +18,11 @@ import { DAY_MS } from './x509-library.ts'
 export interface AutomaticCertificateOptions {
   /** Where keys and certificates are kept; only the mirror can open it. */
   readonly directory: AtomicFolder
-  /** Where every user of the machine finds copies of what clients must trust. */
+  /** A world-readable directory with copies of the CA files for clients. */
   readonly trustDirectory: AtomicFolder
   /** The names that must be in the certificate. */
   readonly names: readonly string[]
-  /** The machine's name. It is left out if the authority may not sign for it. */
+  /** The machine's name. It is omitted if the CA may not sign for it. */
   readonly machineName: string | undefined
   readonly log: Log
   readonly now: () => Date
@@ -30,29 +30,29 @@ export interface AutomaticCertificateOptions {
   readonly checkIntervalMs: number
 }
 
-/** The system's roots may have changed since the last run. Reading them takes 40 ms, so it waits until the server has started. */
+/** The system's root CAs may have changed since the last run. Reading them takes 40 ms, so it follows startup. */
 const FIRST_CHECK_MS = 5000
 /** How soon a corrected clock is noticed. */
 const CLOCK_POLL_MS = 10_000
 /** Before this program existed. A machine without a battery for its clock boots in 1970 or 2000. */
 const EARLIEST_TIME = new Date('2025-01-01')
 
-const BUNDLE = 'ca-bundle.pem'
-const SERVER = 'server.pem'
-const SERVER_KEY = 'server-key.pem'
+const CA_BUNDLE_FILE = 'ca-bundle.pem'
+const SERVER_CERTIFICATE_FILE = 'server.pem'
+const SERVER_KEY_FILE = 'server-key.pem'
 
 /**
- * Server certificates, issued by a private certificate authority. Both are kept in a directory and renewed in time. There is
- * one server certificate, unless names were added later.
+ * Server certificates from a private CA. The certificates and the CA are stored in a directory, and renewed before they
+ * expire. There is one server certificate, unless names were added later.
  */
 export class AutomaticCertificate implements AsyncDisposable {
   readonly #options: AutomaticCertificateOptions
   readonly #listeners: (() => void)[] = []
   #served: readonly ServedCertificate[] = []
   #checkedAt = 0
-  #authorityPem = ''
+  #caPem = ''
   #hasCopies = false
-  #toldMachineName = false
+  #hasLoggedMachineName = false
   #timer: NodeJS.Timeout | undefined
   #firstCheck: NodeJS.Timeout | undefined
   #check: Promise<void> | undefined
@@ -62,16 +62,16 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   /**
-   * Makes or renews what is needed. The caller disposes.
-   * @throws MirrorError `CONFIGURATION` if the authority's files are damaged, `STORAGE_FULL`, `STORAGE_FAILED`
+   * Creates or renews the CA and certificates as needed. The caller disposes of the result.
+   * @throws MirrorError `CONFIGURATION` if the CA's files are damaged, `STORAGE_FULL`, `STORAGE_FAILED`
    */
   static async open(options: AutomaticCertificateOptions): Promise<AutomaticCertificate> {
     const opened = new AutomaticCertificate(options)
     await options.directory.prepare()
-    const authority = await opened.#renew()
-    const bundle = await options.directory.read(BUNDLE)
-    if (bundle?.includes(authority.certificate.toString()) === true) await opened.#copyForClients()
-    else await opened.#writeBundle(authority)
+    const ca = await opened.#renew()
+    const bundle = await options.directory.read(CA_BUNDLE_FILE)
+    if (bundle?.includes(ca.certificate.toString()) === true) await opened.#copyForClients()
+    else await opened.#writeBundle(ca)
     opened.#timer = setInterval(() => opened.#checkIfDue(), Math.min(options.checkIntervalMs, CLOCK_POLL_MS)).unref()
     opened.#firstCheck = setTimeout(() => opened.#checkAgain(), FIRST_CHECK_MS).unref()
     return opened
@@ -91,14 +91,17 @@ export class AutomaticCertificate implements AsyncDisposable {
     return this.#served[0]?.options.cert ?? ''
   }
 
-  /** The certificate of the authority, for clients to trust. */
+  /** The CA certificate, for clients to trust. */
   authorityPem(): string {
-    return this.#authorityPem
+    return this.#caPem
   }
 
-  /** The same, with the public roots. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The CA certificate together with the public roots.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async readAuthorityBundle(): Promise<string> {
-    return (await this.#options.directory.read(BUNDLE)) ?? createBundle(this.#authorityPem)
+    return (await this.#options.directory.read(CA_BUNDLE_FILE)) ?? createBundle(this.#caPem)
   }
 
   get caFile(): string {
@@ -106,7 +109,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   get caBundleFile(): string {
-    return this.#fileForClients(BUNDLE)
+    return this.#fileForClients(CA_BUNDLE_FILE)
   }
 
   /** Calls back after each renewal. */
@@ -129,7 +132,7 @@ export class AutomaticCertificate implements AsyncDisposable {
 
   #checkAgain(): void {
     this.#check ??= this.#renew()
-      .then((authority) => this.#writeBundle(authority))
+      .then((ca) => this.#writeBundle(ca))
       .catch((error: unknown) => {
         this.#options.log.error({ err: error }, 'could not check the TLS certificate; the old one stays in use')
       })
@@ -141,13 +144,13 @@ export class AutomaticCertificate implements AsyncDisposable {
   async #renew(): Promise<CertificateAuthority> {
     const clock = this.#options.now()
     this.#checkedAt = clock.getTime()
-    const now = await this.#findTime(clock)
+    const now = await this.#getPlausibleTime(clock)
     const { all, current } = await ensureAuthority(this.#options, now)
     const groups = groupNames(all, this.#listNames(current))
     const served: ServedCertificate[] = []
     for (const group of groups) served.push(await this.#ensureCertificate(current, group, served.length, now))
     for (const warning of listClientWarnings(all, groups, now)) this.#options.log.warn(warning)
-    this.#authorityPem = current.certificate.toString()
+    this.#caPem = current.certificate.toString()
     if (served.map(({ options }) => options.cert).join() !== this.#served.map(({ options }) => options.cert).join()) {
       this.#served = served
       for (const listener of this.#listeners) listener()
@@ -155,8 +158,8 @@ export class AutomaticCertificate implements AsyncDisposable {
     return current
   }
 
-  async #writeBundle(authority: CertificateAuthority): Promise<void> {
-    await this.#options.directory.write(BUNDLE, createBundle(authority.certificate.toString()), 0o644)
+  async #writeBundle(ca: CertificateAuthority): Promise<void> {
+    await this.#options.directory.write(CA_BUNDLE_FILE, createBundle(ca.certificate.toString()), 0o644)
     await this.#copyForClients()
   }
 
@@ -165,7 +168,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     const { directory, trustDirectory, log } = this.#options
     try {
       await trustDirectory.prepare()
-      for (const name of [AUTHORITY, BUNDLE])
+      for (const name of [AUTHORITY, CA_BUNDLE_FILE])
         await trustDirectory.write(name, (await directory.read(name)) ?? '', 0o644)
       this.#hasCopies = true
     } catch (error) {
@@ -180,58 +183,56 @@ export class AutomaticCertificate implements AsyncDisposable {
 
   /** The first certificate is stored, so that most starts need not load the library that issues certificates. */
   async #ensureCertificate(
-    authority: CertificateAuthority,
+    ca: CertificateAuthority,
     group: NameGroup,
     index: number,
     now: Date,
   ): Promise<ServedCertificate> {
     const { directory, log } = this.#options
     const { names, chain, needsNewest: namesEdition } = group
-    const present =
+    const existing =
       index === 0
-        ? { certificate: await directory.read(SERVER), key: await directory.read(SERVER_KEY) }
+        ? { certificate: await directory.read(SERVER_CERTIFICATE_FILE), key: await directory.read(SERVER_KEY_FILE) }
         : { certificate: this.#served[index]?.options.cert, key: this.#served[index]?.options.key }
-    const reason = await findRenewalReason(present, { authority, names, now })
+    const reason = await findRenewalReason(existing, { authority: ca, names, now })
     const pair =
-      reason === undefined
-        ? (present as KeyPair)
-        : await issueServerCertificate(authority, names, now, { namesEdition })
+      reason === undefined ? (existing as KeyPair) : await issueServerCertificate(ca, names, now, { namesEdition })
     const served = new ServedCertificate(pair, chain, names)
     if (index === 0) {
-      await directory.write(SERVER_KEY, pair.key, 0o600)
-      await directory.write(SERVER, served.options.cert, 0o644)
+      await directory.write(SERVER_KEY_FILE, pair.key, 0o600)
+      await directory.write(SERVER_CERTIFICATE_FILE, served.options.cert, 0o644)
     }
     if (reason !== undefined) log.info({ names }, `issued a TLS certificate for ${names.join(', ')}, because ${reason}`)
     return served
   }
 
-  /** The clock, unless it is plainly wrong. Then it is the time of the last renewal, so that what is stored stays in use. */
-  async #findTime(clock: Date): Promise<Date> {
+  /** If the clock is clearly wrong, returns the time of the last renewal, so that stored certificates stay in use. */
+  async #getPlausibleTime(clock: Date): Promise<Date> {
     if (clock >= EARLIEST_TIME) return clock
     const { directory, log } = this.#options
     log.warn(`the clock says ${clock.toISOString()}; TLS certificates are not renewed until it is corrected`)
-    const stored = await Promise.all([AUTHORITY, SERVER].map((name) => directory.read(name)))
+    const stored = await Promise.all([AUTHORITY, SERVER_CERTIFICATE_FILE].map((name) => directory.read(name)))
     const starts = stored.flatMap((pem) => parseCertificates(pem ?? '')[0]?.validFromDate.getTime() ?? [])
     return new Date(Math.max(clock.getTime(), ...starts.map((start) => start + DAY_MS)))
   }
 
-  /** Containers get a new machine name at each start, for which the existing authority may not sign. */
-  #listNames(authority: CertificateAuthority): readonly string[] {
+  /** Containers get a new machine name at each start, for which the existing CA may not sign. */
+  #listNames(ca: CertificateAuthority): readonly string[] {
     const { names, machineName, log } = this.#options
     if (machineName === undefined || names.includes(machineName)) return names
-    if (isPermitted(machineName, authority.permitted)) return [...names, machineName]
-    if (!this.#toldMachineName) {
+    if (isPermitted(machineName, ca.permitted)) return [...names, machineName]
+    if (!this.#hasLoggedMachineName) {
       const message = `the TLS certificate leaves out this machine's name ${machineName}, for which the private CA is not allowed to sign; if clients use it, add it to listen.tls.names`
       log.info({ machineName }, message)
     }
-    this.#toldMachineName = true
+    this.#hasLoggedMachineName = true
     return names
   }
 }
 
 /** For clients that take one file instead of their own roots (`SSL_CERT_FILE`): the system's roots and ours. */
-function createBundle(authorityPem: string): string {
+function createBundle(caPem: string): string {
   const system = tls.getCACertificates('system')
   const roots = system.length > 0 ? system : tls.getCACertificates('bundled')
-  return [...new Set([...roots, authorityPem].map((pem) => pem.trim()))].map((pem) => `${pem}\n`).join('')
+  return [...new Set([...roots, caPem].map((pem) => pem.trim()))].map((pem) => `${pem}\n`).join('')
 }

@@ -10,15 +10,15 @@ const LIFETIME_MS = 3650 * DAY_MS
 export interface CertificateAuthority {
   readonly certificate: X509Certificate
   readonly signingKey: KeyObject
-  /** Undefined for an authority that may sign for every name. */
+  /** Undefined if the CA may sign for every name. */
   readonly permitted: PermittedNames | undefined
 }
 
 /**
- * Makes an authority for ten years that can sign only for the given names. Its name constraints (RFC 5280, 4.2.1.10) are
- * critical, so clients trust it for no other server, even if the key is stolen.
- * With `previous`, it reissues that authority: subject and key stay, and the names are added to its names.
- * `keyPem` is the key with the certificate after it: one file, so that the two can only change together.
+ * Creates a ten-year CA that can sign only for the given names. Its name constraints (RFC 5280, 4.2.1.10) are critical,
+ * so clients trust it for no other server, even if the key is stolen.
+ * With `previous`, it reissues that CA with the same subject and key, and adds the names to its existing ones.
+ * `keyPem` is the key followed by the certificate. They share one file, so that they can only change together.
  */
 export async function createCertificateAuthority(
   names: readonly string[],
@@ -35,7 +35,7 @@ export async function createCertificateAuthority(
   const parameters = issuingParameters(now, new Date(now.getTime() + LIFETIME_MS))
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
     ...parameters,
-    // Each authority has its own name, so that clients that trust the old and the new one can tell them apart.
+    // Each CA has a unique name, so that clients that trust both the old and the new CA can distinguish them.
     name: earlier?.subjectName ?? `CN=Terramirror private CA ${parameters.serialNumber.slice(-8)}`,
     keys,
     extensions: [
@@ -55,8 +55,8 @@ export async function createCertificateAuthority(
 }
 
 /**
- * Reads an authority from its key and its certificate, both PEM.
- * @throws Error of the library, or one that says that the two do not belong together
+ * Parses a CA's key and certificate, both PEM.
+ * @throws Error if either is invalid, or if they do not match
  */
 export async function parseCertificateAuthority(keyPem: string, pem: string): Promise<CertificateAuthority> {
   const signingKey = createPrivateKey(keyPem)

@@ -10,15 +10,15 @@ const MAX_EDITIONS_IN_CHAIN = 9
 /** The names of one server certificate. */
 export interface NameGroup {
   readonly names: readonly string[]
-  /** Editions of the CA, as PEM. No client needs them in a handshake, but `--ca-fingerprint` finds an earlier one only there. */
+  /** Editions of the CA, as PEM. No handshake needs them, but `--ca-fingerprint` finds an earlier one only here. */
   readonly chain: string
   /** True if the newest edition permits these names, and an earlier one does not. */
   readonly needsNewest: boolean
 }
 
 /**
- * The names that each edition of the CA permits, the oldest first and without repetitions. One certificate cannot serve all
- * clients, because they reject it if any of its names is outside the constraints of their edition.
+ * The names that each edition of the CA permits, oldest first and without duplicates. One certificate cannot serve all
+ * clients, because a client rejects it if any name is outside the constraints of the edition that it trusts.
  */
 export function groupNames(editions: readonly CertificateAuthority[], names: readonly string[]): NameGroup[] {
   const groups: NameGroup[] = []
@@ -33,7 +33,7 @@ export function groupNames(editions: readonly CertificateAuthority[], names: rea
   return groups
 }
 
-/** What the operator must know about clients that will not be able to connect. */
+/** Warnings for the operator about clients that will not be able to connect. */
 export function listClientWarnings(
   editions: readonly CertificateAuthority[],
   groups: readonly NameGroup[],
@@ -81,8 +81,8 @@ export class ServedCertificate {
 }
 
 /**
- * For a client that sends no name: the oldest certificate with the address at which it arrived. Behind NAT that is not
- * the address that the client used, so the next choice is the oldest one with any external address.
+ * For a client that sends no SNI name: the oldest certificate for the connection's local address. Behind NAT, that is
+ * not the address that the client used, so the fallback is the oldest certificate with any external address.
  */
 export function chooseByAddress(all: readonly ServedCertificate[], localAddress = ''): ServedCertificate {
   const [first] = all

@@ -3,14 +3,17 @@ import type { PermittedNames } from './certificate-names.ts'
 
 /** Object identifiers of extensions (RFC 5280, 4.2.1). */
 export const NAME_CONSTRAINTS = '2.5.29.30'
-const SUBJECT_ALTERNATIVE_NAME = '2.5.29.17'
+const SUBJECT_ALTERNATIVE_NAME_OID = '2.5.29.17'
 
-/*
- * What node:crypto does not show of a certificate. It is read at every start, so without the library that makes
- * certificates, which takes four times as long to load.
+/**
+ * Reads the certificate extensions that node:crypto does not expose. This runs at every start, so it avoids the library
+ * that issues certificates, which takes four times as long to load.
  */
 
-/** The names that an authority may sign for; undefined if it has no limits. @throws Error of the ASN.1 library */
+/**
+ * The names that a CA may sign for, or undefined if it is unconstrained.
+ * @throws Error of the ASN.1 library
+ */
 export async function readPermittedNames(certificate: X509Certificate): Promise<PermittedNames | undefined> {
   const { AsnConvert, asn1X509 } = await loadAsn1()
   const extension = await findExtension(certificate, NAME_CONSTRAINTS)
@@ -26,7 +29,7 @@ export async function readPermittedNames(certificate: X509Certificate): Promise<
 /** The DNS names and IP addresses of a certificate, as written in it. @throws Error of the ASN.1 library */
 export async function readAlternativeNames(certificate: X509Certificate): Promise<string[]> {
   const { AsnConvert, asn1X509 } = await loadAsn1()
-  const extension = await findExtension(certificate, SUBJECT_ALTERNATIVE_NAME)
+  const extension = await findExtension(certificate, SUBJECT_ALTERNATIVE_NAME_OID)
   if (extension === undefined) return []
   const names = AsnConvert.parse(extension, asn1X509.SubjectAlternativeName)
   return [...names].flatMap(({ dNSName, iPAddress }) => dNSName ?? iPAddress ?? [])

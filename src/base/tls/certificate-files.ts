@@ -11,7 +11,7 @@ export interface CertificateFilesOptions {
   readonly certFile: string
   /** Its key, without a password. */
   readonly keyFile: string
-  /** If given, clients must show a certificate of one of these authorities. */
+  /** If set, clients must present a certificate from one of these CAs. */
   readonly clientCaFile?: string
   readonly log: Log
   readonly pollIntervalMs: number
@@ -24,19 +24,19 @@ interface Content {
 }
 
 /** What the files contained when they were read. Equal fingerprints mean equal content. */
-type Look = { readonly fingerprint: string } & ({ readonly content: Content } | { readonly problem: string })
+type Snapshot = { readonly fingerprint: string } & ({ readonly content: Content } | { readonly problem: string })
 
 /**
- * A certificate from files that are read again when they change. Their content is polled, which works on every file system
- * and with the swapped symbolic links of Kubernetes. While certificate and key do not match, for example because only one
- * is written yet, the old pair stays in use.
+ * A certificate that is reloaded when its files change. Their content is polled, which works on every file system and
+ * with the swapped symbolic links of Kubernetes. While certificate and key do not match, for example because only one
+ * has been written yet, the old pair stays in use.
  */
 export class CertificateFiles implements AsyncDisposable {
   readonly #options: CertificateFilesOptions
   readonly #listeners: (() => void)[] = []
   #content: Content
   #fingerprint: string
-  #rejected: { readonly fingerprint: string; told: boolean } | undefined
+  #rejected: { readonly fingerprint: string; isLogged: boolean } | undefined
   #timer: NodeJS.Timeout | undefined
   #poll: Promise<void> | undefined
 
@@ -48,9 +48,10 @@ export class CertificateFiles implements AsyncDisposable {
 
   /** Reads the files; the caller disposes. @throws MirrorError `CONFIGURATION` if they cannot be used */
   static async open(options: CertificateFilesOptions): Promise<CertificateFiles> {
-    const look = await lookAt(options)
-    if ('problem' in look) throw new MirrorError('CONFIGURATION', `listen.tls: ${look.problem}`, { key: 'listen.tls' })
-    const opened = new CertificateFiles(options, look.content, look.fingerprint)
+    const snapshot = await readSnapshot(options)
+    if ('problem' in snapshot)
+      throw new MirrorError('CONFIGURATION', `listen.tls: ${snapshot.problem}`, { key: 'listen.tls' })
+    const opened = new CertificateFiles(options, snapshot.content, snapshot.fingerprint)
     opened.#warnOfExpiry()
     opened.#timer = setInterval(() => opened.#pollAgain(), options.pollIntervalMs).unref()
     return opened
@@ -80,21 +81,21 @@ export class CertificateFiles implements AsyncDisposable {
   }
 
   #pollAgain(): void {
-    this.#poll ??= this.#lookAgain().finally(() => {
+    this.#poll ??= this.#reloadIfChanged().finally(() => {
       this.#poll = undefined
     })
   }
 
-  async #lookAgain(): Promise<void> {
-    const look = await lookAt(this.#options)
-    if ('problem' in look) {
-      this.#reject(look.fingerprint, look.problem)
+  async #reloadIfChanged(): Promise<void> {
+    const snapshot = await readSnapshot(this.#options)
+    if ('problem' in snapshot) {
+      this.#reject(snapshot.fingerprint, snapshot.problem)
       return
     }
     this.#rejected = undefined
-    if (look.fingerprint === this.#fingerprint) return
-    this.#content = look.content
-    this.#fingerprint = look.fingerprint
+    if (snapshot.fingerprint === this.#fingerprint) return
+    this.#content = snapshot.content
+    this.#fingerprint = snapshot.fingerprint
     this.#options.log.info(
       { certFile: this.#options.certFile },
       'the TLS certificate has changed and is used from now on',
@@ -103,14 +104,14 @@ export class CertificateFiles implements AsyncDisposable {
     for (const listener of this.#listeners) listener()
   }
 
-  /** Logs once per content, and only at the second look: by then a pair that was being written is complete. */
+  /** Logs once per content, and only at the second poll: by then, a pair that was being written is complete. */
   #reject(fingerprint: string, problem: string): void {
     if (this.#rejected?.fingerprint !== fingerprint) {
-      this.#rejected = { fingerprint, told: false }
+      this.#rejected = { fingerprint, isLogged: false }
       return
     }
-    if (this.#rejected.told) return
-    this.#rejected.told = true
+    if (this.#rejected.isLogged) return
+    this.#rejected.isLogged = true
     this.#options.log.warn(`the TLS certificate has changed, but cannot be used; the old one stays in use: ${problem}`)
   }
 
@@ -121,7 +122,7 @@ export class CertificateFiles implements AsyncDisposable {
   }
 }
 
-async function lookAt({ certFile, keyFile, clientCaFile }: CertificateFilesOptions): Promise<Look> {
+async function readSnapshot({ certFile, keyFile, clientCaFile }: CertificateFilesOptions): Promise<Snapshot> {
   const cert = await readText(certFile)
   const key = await readText(keyFile)
   const ca = clientCaFile === undefined ? { text: undefined } : await readText(clientCaFile)
@@ -132,9 +133,9 @@ async function lookAt({ certFile, keyFile, clientCaFile }: CertificateFilesOptio
   return problem === undefined ? { fingerprint, content } : { fingerprint, problem }
 }
 
-type Read = { readonly text: string | undefined } | { readonly text?: never; readonly problem: string }
+type ReadResult = { readonly text: string | undefined } | { readonly text?: never; readonly problem: string }
 
-async function readText(file: string): Promise<Read> {
+async function readText(file: string): Promise<ReadResult> {
   try {
     return { text: await readFile(file, 'utf8') }
   } catch (error) {
@@ -154,7 +155,7 @@ function findPairProblem({ cert, key }: Content, files: { certFile: string; keyF
   return context === undefined ? `${files.certFile} and ${files.keyFile} cannot be used for TLS` : undefined
 }
 
-/** OpenSSL ignores everything in a list of authorities that is no certificate, so it would accept an empty list. */
+/** OpenSSL ignores anything in a CA list that is not a certificate, so it would accept an empty list. */
 function findClientCaProblem(ca: string | undefined, file: string): string | undefined {
   if (ca === undefined) return undefined
   const blocks = ca.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []

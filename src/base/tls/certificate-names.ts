@@ -3,7 +3,7 @@ import ipaddr from 'ipaddr.js'
 
 /** Where the names of the automatic certificate come from. */
 export interface NameSources {
-  /** The address or name that the server listens on; one for all addresses is no name. */
+  /** The address or name that the server listens on. A wildcard address is ignored. */
   readonly listenHost: string
   readonly publicUrl?: string
   /** More DNS names, `*.domain` and IP addresses. */
@@ -47,7 +47,7 @@ export function permitNames(names: readonly string[], inherited?: PermittedNames
   }
 }
 
-/** An authority without name constraints may sign for every name. */
+/** A CA without name constraints may sign for every name. */
 export function isPermitted(name: string, permitted: PermittedNames | undefined): boolean {
   if (permitted === undefined) return true
   if (isIP(name) === 0) return permitted.domains.some((domain) => name === domain || name.endsWith(`.${domain}`))
@@ -58,7 +58,7 @@ export function isPermitted(name: string, permitted: PermittedNames | undefined)
   })
 }
 
-/** One spelling for one name: lower case, addresses as RFC 5952 writes them, without zone. */
+/** Names become lowercase. IP addresses get the form of RFC 5952, without a zone. */
 export function canonicalName(text: string): string {
   const bare = text.replace(/^\[(.*)\]$/, '$1').replace(/%.*$/, '')
   return isIP(bare) === 0 ? bare.toLowerCase().replace(/\.$/, '') : ipaddr.parse(bare).toString()

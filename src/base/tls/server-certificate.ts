@@ -18,9 +18,9 @@ export interface KeyPair {
 }
 
 /**
- * Issues a server certificate for DNS names, `*.domain` and IP addresses. It ends with its authority at the latest.
- * With `namesEdition`, it also has the serial number of the authority's certificate. OpenSSL otherwise tries only the first
- * trusted certificate with that subject and key, which may be an earlier edition.
+ * Issues a server certificate for DNS names, `*.domain` and IP addresses. It expires no later than its CA. With
+ * `namesEdition`, it also has the serial number of the CA certificate. OpenSSL otherwise tries only the first trusted
+ * certificate with that subject and key, which may be an earlier edition.
  */
 export async function issueServerCertificate(
   authority: CertificateAuthority,
@@ -64,7 +64,7 @@ async function identifyEdition({ type, value }: Extension, { certificate }: Cert
   return new (await loadX509()).Extension(type, false, AsnConvert.serialize(identifier))
 }
 
-/** A certificate for one IP address that signs itself. It is no CA, so trusting it means trusting only that server. */
+/** A self-signed certificate for one IP address. It is not a CA, so trusting it trusts only that server. */
 export async function createSelfSignedCertificate(address: string, now: Date): Promise<KeyPair> {
   const library = await loadX509()
   const keys = await generateKeys()
@@ -88,18 +88,18 @@ export interface Requirements {
 
 /** Why a new server certificate is needed, for the log; undefined if the present one stays in use. */
 export async function findRenewalReason(
-  present: Record<keyof KeyPair, string | undefined>,
+  existing: Record<keyof KeyPair, string | undefined>,
   required: Requirements,
 ): Promise<string | undefined> {
-  if (present.certificate === undefined || present.key === undefined) return 'there is none'
+  if (existing.certificate === undefined || existing.key === undefined) return 'there is none'
   try {
-    return await compare(new X509Certificate(present.certificate), present.key, required)
+    return await findUnmetRequirement(new X509Certificate(existing.certificate), existing.key, required)
   } catch {
     return 'the old one cannot be read'
   }
 }
 
-async function compare(
+async function findUnmetRequirement(
   certificate: X509Certificate,
   key: string,
   { authority, names, now }: Requirements,
@@ -109,7 +109,7 @@ async function compare(
   if (!certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey)) return 'the CA is new'
   if (Date.parse(certificate.validFrom) > now.getTime()) return 'the old one is not valid yet'
   if (Date.parse(certificate.validTo) - now.getTime() < RENEWAL_MS) return 'the old one is about to expire'
-  const present = (await readAlternativeNames(certificate)).map(canonicalName).sort()
-  if (present.join() !== [...names].sort().join()) return 'the names have changed'
+  const existing = (await readAlternativeNames(certificate)).map(canonicalName).sort()
+  if (existing.join() !== [...names].sort().join()) return 'the names have changed'
   return undefined
 }

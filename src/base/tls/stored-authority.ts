@@ -13,11 +13,11 @@ import { RENEWAL_MS } from './server-certificate.ts'
 /** A copy of the current certificate. */
 export const AUTHORITY = 'ca.pem'
 /** The key, then its certificates. The newest comes first, because older releases read only one. */
-const AUTHORITY_KEY = 'ca-key.pem'
+const CA_KEY_FILE = 'ca-key.pem'
 /** For a configuration that has another name or address at every start. */
 const MAX_EDITIONS = 50
 
-interface StoredAuthorityOptions {
+interface StoredCaOptions {
   readonly directory: AtomicFolder
   readonly trustDirectory: AtomicFolder
   readonly names: readonly string[]
@@ -25,7 +25,7 @@ interface StoredAuthorityOptions {
   readonly log: Log
 }
 
-/** The certificates of one authority. They have the same subject and key, and differ in names and validity. */
+/** The editions of one CA: certificates with the same subject and key, but different names or validity. */
 export interface Editions {
   /** The oldest first. Clients may trust any of them. */
   readonly all: readonly CertificateAuthority[]
@@ -34,31 +34,31 @@ export interface Editions {
 }
 
 /**
- * Reads or creates the authority, and reissues its certificate if none fits the names and the time. A mistake in either
+ * Reads or creates the CA, and reissues its certificate if none fits the names and the time. A wrong name or clock
  * destroys nothing, because the key and the earlier certificates are kept.
  * @throws MirrorError `CONFIGURATION` if its files are damaged, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function ensureAuthority(options: StoredAuthorityOptions, now: Date): Promise<Editions> {
+export async function ensureAuthority(options: StoredCaOptions, now: Date): Promise<Editions> {
   const { directory, names } = options
   const all = await readEditions(directory)
-  const current = all.findLast((each) => findFault(each, names, now) === undefined)
+  const current = all.findLast((each) => findReissueReason(each, names, now) === undefined)
   const editions = current === undefined ? await addEdition(options, all, now) : { all, current }
   await directory.write(AUTHORITY, editions.current.certificate.toString(), 0o644)
   return editions
 }
 
 /** Why new clients should not get this certificate. */
-function findFault({ certificate, permitted }: CertificateAuthority, names: readonly string[], now: Date) {
+function findReissueReason({ certificate, permitted }: CertificateAuthority, names: readonly string[], now: Date) {
   const { validFromDate: from, validToDate: to } = certificate
   const clock = `the clock says ${now.toISOString()}`
   if (from > now) return `is not valid before ${from.toISOString()}, and ${clock}`
   if (to.getTime() - now.getTime() < RENEWAL_MS) return `is valid only until ${to.toISOString()}, and ${clock}`
-  const refused = names.filter((name) => !isPermitted(name, permitted))
-  return refused.length === 0 ? undefined : `is not allowed to sign for ${refused.join(', ')}`
+  const notPermitted = names.filter((name) => !isPermitted(name, permitted))
+  return notPermitted.length === 0 ? undefined : `is not allowed to sign for ${notPermitted.join(', ')}`
 }
 
 async function addEdition(
-  { directory, trustDirectory, names, machineName, log }: StoredAuthorityOptions,
+  { directory, trustDirectory, names, machineName, log }: StoredCaOptions,
   earlier: readonly CertificateAuthority[],
   now: Date,
 ): Promise<Editions> {
@@ -68,7 +68,7 @@ async function addEdition(
   // The first certificate is the one that most clients have.
   const kept = earlier.length < MAX_EDITIONS ? earlier : earlier.toSpliced(1, 1)
   const keptPem = kept.map(({ certificate }) => certificate).toReversed()
-  await directory.write(AUTHORITY_KEY, keyPem + keptPem.join(''), 0o600)
+  await directory.write(CA_KEY_FILE, keyPem + keptPem.join(''), 0o600)
   const caFile = trustDirectory.file(AUTHORITY)
   if (previous === undefined) {
     log.info({ caFile }, `created a private certificate authority; clients must trust ${caFile}`)
@@ -76,7 +76,7 @@ async function addEdition(
     const effect = `clients that have the old one keep working with its names while it is valid; all others must replace it with ${caFile}`
     log.warn(
       { caFile },
-      `reissued the CA certificate, because the old one ${findFault(previous, names, now)}; ${effect}`,
+      `reissued the CA certificate, because the old one ${findReissueReason(previous, names, now)}; ${effect}`,
     )
   }
   if (kept !== earlier)
@@ -84,9 +84,9 @@ async function addEdition(
   return { all: [...kept, authority], current: authority }
 }
 
-/** Empty if there is no authority yet. */
+/** Empty if there is no CA yet. */
 async function readEditions(directory: AtomicFolder): Promise<CertificateAuthority[]> {
-  const keyPem = await directory.read(AUTHORITY_KEY)
+  const keyPem = await directory.read(CA_KEY_FILE)
   const copyPem = await directory.read(AUTHORITY)
   if (keyPem === undefined && copyPem === undefined) return []
   try {
@@ -95,7 +95,7 @@ async function readEditions(directory: AtomicFolder): Promise<CertificateAuthori
     const newest = await parseCertificateAuthority(keyPem, pem)
     const earlier = parseCertificates(pem).filter((each, index) => index > 0 && each.checkPrivateKey(newest.signingKey))
     // A copy or a mount may have changed the file mode.
-    await directory.write(AUTHORITY_KEY, keyPem, 0o600)
+    await directory.write(CA_KEY_FILE, keyPem, 0o600)
     return [
       ...(await Promise.all(earlier.toReversed().map((each) => parseCertificateAuthority(keyPem, `${each}`)))),
       newest,
@@ -103,7 +103,7 @@ async function readEditions(directory: AtomicFolder): Promise<CertificateAuthori
   } catch (error) {
     if (error instanceof MirrorError) throw error
     const reason = messageOf(error)
-    const message = `${directory.file(AUTHORITY_KEY)}: the private certificate authority cannot be used (${reason}). Restore ${AUTHORITY_KEY} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
+    const message = `${directory.file(CA_KEY_FILE)}: the private certificate authority cannot be used (${reason}). Restore ${CA_KEY_FILE} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
     throw new MirrorError('CONFIGURATION', message, { key: 'listen.tls' }, error)
   }
 }

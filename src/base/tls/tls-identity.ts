@@ -21,7 +21,7 @@ export interface TlsIdentityOptions {
   readonly tls: TlsSettings
   /** The keys of `auto` are in its directory `tls`. */
   readonly stateDir: string
-  /** Copies of what clients must trust are in its directory `trust`. */
+  /** Its `trust` subdirectory has copies of the CA files for clients. */
   readonly dataDir: string
   readonly listenHost: string
   readonly publicUrl?: string
@@ -43,17 +43,17 @@ export interface TlsIdentity extends AsyncDisposable {
    * depends on the address at which a connection arrives, and is the same object for the same certificate.
    */
   secureContext(localAddress?: string): SecureContextOptions & { requestCert?: boolean; rejectUnauthorized?: boolean }
-  /** Where there may be several certificates: the one for the name that a client sends (SNI), if it needs its own. */
+  /** If there are several certificates, selects the one for the name that a client sends (SNI). */
   contextForName?(name: string): SecureContext | undefined
   /** Calls back after each change of the certificate. Connections that are open stay open. */
   onChange(listener: () => void): void
-  /** The certificate that the server shows (PEM), with its chain where there is one; current as above. */
+  /** The current server certificate as PEM, with its chain if it has one. */
   certificatePem(): string
-  /** The certificate that clients must trust (PEM, and nothing else in it), where it is our own; current as above. */
+  /** The current certificate of the private CA as PEM, and nothing else. Only if the mirror has its own CA. */
   authorityPem?(): string
   /** The same, with the public roots: for clients that read one file instead of the system's roots. */
   readAuthorityBundle?(): Promise<string>
-  /** The file with the authority's certificate that every user of the machine can read. */
+  /** The world-readable file with the CA certificate. */
   readonly caFile?: string
   /** The same, with the public roots. */
   readonly caBundleFile?: string

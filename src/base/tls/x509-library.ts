@@ -5,7 +5,7 @@ const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 
 export const DAY_MS = 86_400_000
 
-/** Loads @peculiar/x509, which makes certificates. Loading takes a tenth of a second, so it is done only when needed. */
+/** Loads @peculiar/x509, which issues certificates. That takes 0.1 s, so it happens only on demand. */
 export async function loadX509() {
   // Before x509, whose container throws without it.
   await import('reflect-metadata')

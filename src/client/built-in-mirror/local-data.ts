@@ -12,13 +12,13 @@ import { findInstance, type Instance, listInstances } from './local-files.ts'
 import { mergeDataDirectory } from './local-merge.ts'
 
 const MERGE_WAIT_MS = 10_000
-/** After this time, the process of an extra instance without data is no longer about to start. */
+/** After this time, an extra instance without data no longer counts as starting. */
 const ABANDONED_MS = 60 * 60_000
 
 /**
- * Gives an instance the items of all others, and removes the extra instances that no longer run. The caller holds the lock of
- * the instance.
- * @returns false if a process that does not take that lock uses the data directory: an older version, or a server
+ * Merges the items of all other instances into this one, and removes the extra instances that no longer run. The caller
+ * holds the instance's lock.
+ * @returns false if the data directory is in use by an older version or a server, which do not take that lock
  * @throws plain system errors
  */
 export async function gatherItems(instance: Instance): Promise<boolean> {
@@ -26,15 +26,15 @@ export async function gatherItems(instance: Instance): Promise<boolean> {
   if (dataLock === undefined) return false
   const locks = join(findInstance().home, 'locks')
   // No instance is removed while another process reads it. A paused process must not hold up the others, though.
-  await using turn = await lockDirectory(join(locks, 'merge'), AbortSignal.timeout(MERGE_WAIT_MS)).catch(
+  await using mergeLock = await lockDirectory(join(locks, 'merge'), AbortSignal.timeout(MERGE_WAIT_MS)).catch(
     () => undefined,
   )
   for (const other of await listInstances()) {
     if (other.home === instance.home) continue
-    const isRemovable = turn !== undefined && other.name !== undefined && !(await isAboutToStart(other))
-    await using ended = isRemovable ? await tryLockDirectory(other.lock) : undefined
+    const isRemovable = mergeLock !== undefined && other.name !== undefined && !(await isAboutToStart(other))
+    await using otherLock = isRemovable ? await tryLockDirectory(other.lock) : undefined
     const isMerged = await mergeDataDirectory(other.data, instance.data)
-    if (isMerged && ended !== undefined) await rm(other.home, { recursive: true, force: true, maxRetries: 2 })
+    if (isMerged && otherLock !== undefined) await rm(other.home, { recursive: true, force: true, maxRetries: 2 })
   }
   return true
 }
@@ -45,16 +45,17 @@ async function isAboutToStart({ data, home }: Instance): Promise<boolean> {
 }
 
 /**
- * Takes the server's own lock, which cannot tell whether a process in another container has ended. But a process that also
- * held the lock of the instance has ended for sure, so each of them leaves its name.
+ * Takes the server's data directory lock, which cannot detect that a process in another container has ended. But an
+ * earlier holder of the instance's lock has certainly ended, so each holder records itself in `mirror.owner`.
  */
 async function lockData({ home, data }: Instance): Promise<AsyncDisposable | undefined> {
   const [file, ownerFile] = [join(data, 'lock'), join(home, 'mirror.owner')]
-  const nameOf = (holder?: LockHolder): string => JSON.stringify([holder?.hostname, holder?.pid, holder?.processStart])
+  const formatOwner = (holder?: LockHolder): string =>
+    JSON.stringify([holder?.hostname, holder?.pid, holder?.processStart])
   const read = (path: string): Promise<string> => unlessMissing(readFile(path, 'utf8'), '')
   await mkdir(data, { recursive: true, mode: DATA_DIRECTORY_MODE })
-  if (nameOf(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
-  await writeFile(ownerFile, nameOf(await describeThisProcess('', data)))
+  if (formatOwner(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
+  await writeFile(ownerFile, formatOwner(await describeThisProcess('', data)))
   try {
     return await FolderLock.acquire({ folder: data, key: 'dataDir', log: silentLog() })
   } catch (error) {

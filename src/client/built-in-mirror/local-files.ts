@@ -9,19 +9,19 @@ import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
 export const EXIT_IN_USE = 75
 
-/** What a background process tells commands, in a file that only its user can read. It exits when the file is gone. */
-export const LocalMirror = z.object({
+/** The state file of a background process, readable only by its user. The process exits when the file is gone. */
+const localMirrorStateSchema = z.object({
   pid: z.int().positive(),
   url: z.url(),
   adminUrl: z.url(),
-  /** Opens both listeners. */
+  /** Valid for both listeners. */
   token: z.string(),
   /** PEM. TLS keeps another user from posing as the mirror at the port of a process that was killed. */
   ca: z.string(),
-  /** The `id` of its `LocalSettings`. */
+  /** The `id` of its `LocalMirrorSettings`. */
   settings: z.string(),
 })
-export type LocalMirror = z.infer<typeof LocalMirror>
+export type LocalMirror = z.infer<typeof localMirrorStateSchema>
 
 /**
  * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
@@ -49,12 +49,12 @@ export async function listInstances(): Promise<[Instance, ...Instance[]]> {
   return [findInstance(), ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => findInstance(name))]
 }
 
-/** What the state file says. The process may be gone. */
+/** The process may have ended since it wrote the state file. */
 export async function readLocalMirror({ state }: Instance): Promise<LocalMirror | undefined> {
-  return LocalMirror.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
+  return localMirrorStateSchema.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
 }
 
-/** It may not exist. */
+/** The file may not exist. */
 export function findLocalConfigFile(): string {
   const [usual, other] = [join(findConfigDirectory(), 'config.yaml'), join(findConfigDirectory(), 'config.yml')]
   return existsSync(usual) || !existsSync(other) ? usual : other

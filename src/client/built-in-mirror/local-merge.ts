@@ -8,12 +8,12 @@ import { parseJsonObject } from '../../base/json.ts'
 import { FORMAT } from '../../server/store/disk/data-directory.ts'
 import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-directories.ts'
 
-/*
- * A mirror replaces its files instead of changing them, so two data directories can share them as hard links, and one can be
- * read while its mirror runs.
+/**
+ * A mirror replaces its files instead of modifying them. So two data directories can share them as hard links, and a
+ * directory can be read while its mirror runs.
  */
 
-const Release = z.object({ platforms: z.record(z.string(), z.object({ digest: z.string() })) })
+const releaseSchema = z.object({ platforms: z.record(z.string(), z.object({ digest: z.string() })) })
 
 interface Merge {
   readonly from: string
@@ -23,9 +23,9 @@ interface Merge {
 }
 
 /**
- * Adds the cached items of the data directory `from` to `to`, in which no mirror may run. If it is interrupted, running it
- * again completes it.
- * @returns false if one of them has a format of another version
+ * Adds the cached items of the data directory `from` to `to`, in which no mirror may be running. An interrupted merge
+ * completes when it is run again.
+ * @returns false if either directory has another version's format
  * @throws plain system errors
  */
 export async function mergeDataDirectory(from: string, to: string): Promise<boolean> {
@@ -67,7 +67,7 @@ async function addRelease(merge: Merge, path: string): Promise<boolean> {
   const file = join(path, 'release.json')
   const read = async (directory: string) => {
     const text = await unlessMissing(readFile(join(directory, file)), '')
-    const platforms = Release.safeParse(parseJsonObject(text)).data?.platforms ?? {}
+    const platforms = releaseSchema.safeParse(parseJsonObject(text)).data?.platforms ?? {}
     return { platforms, count: Object.keys(platforms).length, isFrozen: existsSync(join(directory, path, 'pin.json')) }
   }
   const [theirs, ours] = await Promise.all([read(merge.from), read(merge.to)])
@@ -85,17 +85,17 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
   const [source, target, copy] = [join(merge.from, path), join(merge.to, path), join(merge.work, randomUUID())]
   if (!existsSync(join(source, 'HEAD'))) return
   if (existsSync(join(target, 'HEAD')) && !(await isNewer(merge, join(path, 'packed-refs')))) return
-  const shareAll = async (from: string, to: string): Promise<true> => {
+  const linkOrCopyTree = async (from: string, to: string): Promise<true> => {
     await mkdir(to, { mode: GROUP_MODES.directory })
     const entries = await readdir(from, { withFileTypes: true })
     // Refs come first, because git moves them after it has the objects.
-    for (const { name } of entries.filter((entry) => entry.isFile())) await share(join(from, name), join(to, name))
+    for (const { name } of entries.filter((entry) => entry.isFile())) await linkOrCopy(join(from, name), join(to, name))
     for (const { name } of entries.filter((entry) => entry.isDirectory()))
-      await shareAll(join(from, name), join(to, name))
+      await linkOrCopyTree(join(from, name), join(to, name))
     return true
   }
   // If a file vanishes, git is changing the repository, and the copy may be incomplete.
-  if (!(await unlessMissing(shareAll(source, copy), false))) return
+  if (!(await unlessMissing(linkOrCopyTree(source, copy), false))) return
   await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
   await unlessMissing(rename(target, `${copy}.old`), undefined)
   await rename(copy, target)
@@ -104,17 +104,17 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
 async function addFile({ from, to, work }: Merge, path: string, replaces = false): Promise<void> {
   const [target, copy] = [join(to, path), join(work, randomUUID())]
   if (!replaces && existsSync(target)) return
-  if (!(await unlessMissing(share(join(from, path), copy), false))) return
+  if (!(await unlessMissing(linkOrCopy(join(from, path), copy), false))) return
   await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
   await rename(copy, target)
 }
 
-async function share(from: string, to: string): Promise<true> {
+async function linkOrCopy(from: string, to: string): Promise<true> {
   await link(from, to).catch(() => cp(from, to, { mode: constants.COPYFILE_FICLONE, preserveTimestamps: true }))
   return true
 }
 
 async function isNewer({ from, to }: Merge, path: string): Promise<boolean> {
-  const timeOf = async (top: string) => (await unlessMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
-  return (await timeOf(from)) > (await timeOf(to))
+  const getMtime = async (top: string) => (await unlessMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
+  return (await getMtime(from)) > (await getMtime(to))
 }

@@ -28,25 +28,25 @@ const START_POLL_MS = 25
 const STOP_POLL_MS = 100
 
 /**
- * Connects to a process of the built-in mirror with the settings of this command, and to the next one if that ends. The caller
+ * Connects to a built-in mirror process with this command's settings, and to a new one if that process ends. The caller
  * disposes of the result.
- * @param registryTokens as for `readLocalSettings`
+ * @param registryTokens see `readLocalMirrorSettings`
  * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
-  const find = async (): Promise<MirrorEndpoint> => endpointOf(await ensureLocalMirror(registryTokens))
+  const find = async (): Promise<MirrorEndpoint> => toEndpoint(await ensureLocalMirror(registryTokens))
   return new MirrorConnection(await find(), find)
 }
 
-/** Of many commands with equal settings, one starts the process. No process with other settings is stopped or waited for. */
+/** Commands with equal settings share one process. A process with other settings is never stopped or waited for. */
 function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirror> {
-  return withCache('did not start in time', async (signal) => {
+  return withCacheDirectory('did not start in time', async (signal) => {
     const settings = await readLocalSettings(registryTokens)
     const running = await findRunning(await listInstances(), settings)
     if (running !== undefined) return running
-    const turn = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
+    const startLockPath = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
     try {
-      await using _turn = await lockDirectory(turn, signal)
+      await using _startLock = await lockDirectory(startLockPath, signal)
       for (;;) {
         const mirror =
           (await findRunning(await listInstances(), settings)) ??
@@ -55,21 +55,21 @@ function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMir
         if (mirror !== undefined) return mirror
       }
     } finally {
-      await rmdir(turn).catch(() => undefined)
+      await rmdir(startLockPath).catch(() => undefined)
     }
   })
 }
 
 /**
- * The main instance, for an operator's command. It has the items of all extra instances, which are stopped: their commands
+ * The main instance, for an operator's command. Extra instances are stopped and merged into it, and their commands
  * start new ones. Until this process ends, no other command stops the main instance.
- * @throws MirrorError as `connectToLocalMirror`
+ * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export function ensureMainLocalMirror(): Promise<LocalMirror> {
-  return withCache('is still in use with other settings', async (signal) => {
+  return withCacheDirectory('is still in use with other settings', async (signal) => {
     const settings = await readLocalSettings()
-    // They would keep serving what was purged, and miss what was imported.
-    process.once('exit', dismissExtraInstances)
+    // Extra instances would keep serving purged items, and miss imported ones.
+    process.once('exit', signalExtraInstancesToStop)
     while ((await tryLockDirectory(findControlLock())) === undefined) {
       const running = await findRunning([findInstance()], settings)
       if (running !== undefined) return running
@@ -85,30 +85,30 @@ export function ensureMainLocalMirror(): Promise<LocalMirror> {
 }
 
 /**
- * Stops all background processes, and leaves all items in the main instance. It first waits for an operator's command.
- * @throws MirrorError as `connectToLocalMirror`
+ * Waits for any operator's command, stops all background processes, and leaves all items in the main instance.
+ * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function stopLocalMirror(): Promise<void> {
   if (!existsSync(findInstance().data) && (await listInstances()).length === 1) return
-  await withCache('is still in use', async (signal) => {
+  await withCacheDirectory('is still in use', async (signal) => {
     await using _control = await lockDirectory(findControlLock(), signal)
     await stopAll(signal)
   })
 }
 
-function endpointOf({ url, ca, token }: LocalMirror): MirrorEndpoint {
+function toEndpoint({ url, ca, token }: LocalMirror): MirrorEndpoint {
   return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
 
 export async function isResponding(mirror: LocalMirror): Promise<boolean> {
-  using connection = new MirrorConnection(endpointOf(mirror))
+  using connection = new MirrorConnection(toEndpoint(mirror))
   return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
     () => true,
     () => false,
   )
 }
 
-async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
+async function withCacheDirectory<T>(timeoutMessage: string, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const cache = await createCacheDirectory()
   const signal = AbortSignal.timeout(WAIT_LIMIT_MS)
   try {
@@ -116,7 +116,7 @@ async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promis
     return await use(signal)
   } catch (error) {
     if (!signal.aborted) throw explainCacheError(error)
-    const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
+    const message = `the built-in mirror ${timeoutMessage}; "terramirror local status" lists its processes and their logs`
     throw new MirrorError('UPSTREAM_TIMEOUT', message, {}, error)
   }
 }
@@ -150,7 +150,7 @@ async function stopAll(signal: AbortSignal): Promise<void> {
   await stop(main)
 }
 
-function dismissExtraInstances(): void {
+function signalExtraInstancesToStop(): void {
   try {
     for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
       rmSync(findInstance(name).state, { force: true })
@@ -166,7 +166,7 @@ async function startMainIfFree(settings: LocalSettings, signal: AbortSignal): Pr
   return unused && (await start(findInstance(), settings, signal))
 }
 
-/** Undefined if the data directory is in use after all, or if the new process was stopped at once. */
+/** Undefined if the data directory is in use after all, or if the new process was stopped immediately. */
 async function start(instance: Instance, { id, env }: LocalSettings, signal: AbortSignal) {
   const { name, home, log } = instance
   await mkdir(home, { recursive: true, mode: 0o700 })

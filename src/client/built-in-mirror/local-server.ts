@@ -32,16 +32,16 @@ const CHECK_MS = 250
 const STOP_GRACE_MS = 30_000
 /** Commands hold the lock for a moment to see whether it is free. */
 const LOCK_WAIT_MS = 5_000
-/** The idle limit while another instance runs. Otherwise, jobs that each have their own settings would pile up processes. */
-const CROWDED_IDLE_MS = 60_000
+/** The idle timeout while another instance runs. Otherwise, jobs with distinct settings would pile up processes. */
+const MULTI_INSTANCE_IDLE_MS = 60_000
 /** The hosts whose public repositories are cached unless the user's configuration has a `git` section. */
 const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
 
 /**
- * Runs the built-in mirror: an ordinary one on loopback, with a token that only this user can read. Resolves when it has
- * been idle for long, was told to stop, or its state file was removed.
+ * Runs the built-in mirror: an ordinary mirror on loopback, with a token that only this user can read. It stops after
+ * the idle timeout, on a signal, or when its state file is removed.
  * @returns the exit code
- * @throws MirrorError as `startServer`; plain system errors
+ * @throws the same errors as `startServer`; plain system errors
  */
 export async function serveLocalMirror(instance: Instance, version: string): Promise<number> {
   const idleLimitMs = findIdleLimit()
@@ -61,7 +61,7 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
   const server = await startServer({ config, impliesPrograms, version, log, onFatal: stop })
   const isCurrent = async (): Promise<boolean> => (await readLocalMirror(instance))?.token === token
   const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
-    if (idleMs >= idleLimitMs || idleMs < CROWDED_IDLE_MS) return idleMs >= idleLimitMs
+    if (idleMs >= idleLimitMs || idleMs < MULTI_INSTANCE_IDLE_MS) return idleMs >= idleLimitMs
     return (await listInstances()).some(({ state }) => state !== instance.state && existsSync(state))
   }
   try {
@@ -94,7 +94,7 @@ function findIdleLimit(): number {
   throw new MirrorError('CONFIGURATION', 'TERRAMIRROR_IDLE_TIMEOUT: expected a time with its unit, such as 30m', {})
 }
 
-/** The user's file can say everything about origins and policies, and nothing about listeners and access. */
+/** The user's file can configure origins and policies, but not listeners or access. */
 async function loadLocalConfig({ data }: Instance, token: string) {
   const file = findLocalConfigFile()
   const fixed = {
@@ -135,7 +135,7 @@ async function loadLocalConfig({ data }: Instance, token: string) {
   return { config: addRegistries(config), impliesPrograms }
 }
 
-/** Serves the registries of `TF_TOKEN_*` variables too. What the user's file says about one of them takes precedence. */
+/** Also serves the registries of `TF_TOKEN_*` variables. Their settings in the user's file take precedence. */
 function addRegistries(config: Config): Config {
   const origins = { ...config.origins }
   // The user has named the host, so it may be on a private network.

@@ -13,7 +13,7 @@ const NETWORK_VARIABLES =
 const SYSTEM_VARIABLES =
   /^(?:PATH|PATHEXT|LD_LIBRARY_PATH|TMPDIR|TZ|NODE_COMPILE_CACHE|MALLOC_ARENA_MAX|TERRAMIRROR_IDLE_TIMEOUT)$/i
 
-/** What a command needs of a background process. */
+/** The settings that a command requires of a background process. */
 export interface LocalSettings {
   /** Equal for commands that may share a process. */
   readonly id: string

@@ -67,7 +67,7 @@ interface Options extends ConfigOptions, TrustOptions {
 }
 
 /** What a client configuration needs to know about the mirror. */
-interface MirrorFacts {
+interface MirrorInfo {
   readonly baseUrl: string
   readonly origins: readonly string[]
   readonly git: GitHosts
@@ -130,7 +130,7 @@ export function addClientConfig(program: Command): void {
 
 async function printConfiguration(options: Options): Promise<void> {
   checkCombination(options)
-  const mirror = await findFacts(options)
+  const mirror = await getMirrorInfo(options)
   if (options.programs) return printInstallerConfiguration(mirror)
   const { protocol, hostname, username } = new URL(mirror.baseUrl)
   const hasCredentials = (options.token ?? options.jwt) !== undefined
@@ -153,7 +153,7 @@ async function printConfiguration(options: Options): Promise<void> {
   }
 }
 
-function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needsCredentials }: MirrorFacts): void {
+function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needsCredentials }: MirrorInfo): void {
   if (programs === undefined)
     throw wrongUse('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
   process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
@@ -162,15 +162,17 @@ function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needs
 }
 
 /** A configuration comes before a login, because an operator who has both means the configuration. */
-function findFacts(options: Options): Promise<MirrorFacts> {
+function getMirrorInfo(options: Options): Promise<MirrorInfo> {
   const { mirror, config, baseUrl, set } = options
-  if (mirror !== undefined) return fetchFacts(mirror, options)
+  if (mirror !== undefined) return fetchMirrorInfo(mirror, options)
   const isConfigured = (config ?? baseUrl ?? set[0] ?? listConfigFiles(process.cwd())[0]) !== undefined
   const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLoginUrl()
-  return login ? explainDefault(fetchFacts(login, options), '--mirror or --config names another.') : readFacts(options)
+  return login
+    ? explainDefault(fetchMirrorInfo(login, options), '--mirror or --config names another.')
+    : readMirrorInfo(options)
 }
 
-async function readFacts(options: Options): Promise<MirrorFacts> {
+async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
   const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
   const config = await loadConfigFor(options)
   const baseUrl = given ?? configuredUrl(config)
@@ -189,7 +191,7 @@ async function readFacts(options: Options): Promise<MirrorFacts> {
   }
 }
 
-async function fetchFacts(text: string, options: Options): Promise<MirrorFacts> {
+async function fetchMirrorInfo(text: string, options: Options): Promise<MirrorInfo> {
   const { caFile, caFingerprint, token } = options
   const baseUrl = readBaseUrl(text, '--mirror', options)
   const credentials = {
@@ -221,7 +223,7 @@ function checkCombination({ protocol, direct, git, job, token, jwt }: Options): 
   }
 }
 
-function format(options: Options, mirror: MirrorFacts): string {
+function format(options: Options, mirror: MirrorInfo): string {
   const { for: client, protocol: door, direct, git, job, jwt } = options
   const { baseUrl, origins, hasOwnAuthority } = mirror
   const common = { client, door, direct, baseUrl, hasOwnAuthority, origins }
@@ -247,20 +249,20 @@ function readToken({ token: given }: Options): string | undefined {
   throw wrongUse(`${given === true ? TOKEN_VARIABLE : '--token'}: expected a token of letters, digits and -._~+/=`)
 }
 
-function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorFacts): JobCredentials | undefined {
+function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorInfo): JobCredentials | undefined {
   if (jwt === undefined) return token === undefined ? undefined : { kind: 'token' }
   const audience = jwt === true ? findAudience(identities, baseUrl) : jwt
   if (!audience) throw wrongUse('name the audience of one of auth.identities: --jwt AUDIENCE')
   return { kind: 'jwt', audience }
 }
 
-/** What the configuration tells of the address; undefined if nothing of use. */
+/** The mirror's URL according to the configuration, or undefined if it cannot be derived. */
 function configuredUrl({ publicUrl, listen }: Config): string | undefined {
   if (publicUrl !== undefined || listen.tls === 'off' || listen.port === 0) return publicUrl
   return `https://localhost:${listen.port}/`
 }
 
-/** The address as a base for others. @throws CommandError wrong use, also where clients would not accept it for this protocol */
+/** @throws CommandError a usage error if the URL is invalid, or if clients would reject it for this protocol */
 function readBaseUrl(text: string, flag: string, { protocol }: Options): string {
   const url = parseBaseUrl(text, flag)
   if (protocol !== 'host' && url.protocol === 'http:') {

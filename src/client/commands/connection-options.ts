@@ -8,7 +8,7 @@ export function addVariableOption(command: Command, flags: string, description: 
   })
 }
 
-/** Adds the options that name a mirror's private CA. They give a command's action `TrustOptions`. */
+/** Adds the options that name a mirror's private CA. The command's action receives them as `CaTrustOptions`. */
 export function addTrustOptions(command: Command): Command {
   addVariableOption(command, '--ca-file <file>', "the mirror's private CA certificate", 'TERRAMIRROR_CA_FILE')
   const description = 'fetch the CA certificate from the mirror, and check it against this fingerprint'

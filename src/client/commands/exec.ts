@@ -51,16 +51,16 @@ export function defineExec(command: Command): void {
     .option('-q, --quiet', 'print the summary only if the command fails')
     .showHelpAfterError('(put -- before the command: terramirror exec -- terraform init -upgrade)')
     .addHelpText('after', HELP)
-    .action(async (words: string[], { origin, prepare, record, quiet, ...options }: Options) => {
+    .action(async (argv: string[], { origin, prepare, record, quiet, ...options }: Options) => {
       const linkMode = parseLinkMode(options.linkMode)
       const origins = origin.map((host) => parseHostname(host))
       // Before the command, which may take long and change things.
       if (record !== undefined) await writeRecord(record, '', 'a')
-      await endLike(words, async () => {
+      await endLike(argv, async () => {
         using mirror = await openMirrorFor(command)
         const { name, baseUrl, isImplied } = mirror
         const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: note }
-        const { ending, traffic } = await execute(words, mirror, settings)
+        const { ending, traffic } = await execute(argv, mirror, settings)
         const hasFailed = ending !== 0
         for (const explanation of traffic.listExplanations()) note(explanation)
         if (hasFailed || !quiet) note(traffic.summarize({ hasFailed }))

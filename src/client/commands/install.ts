@@ -58,22 +58,22 @@ export function defineInstall(command: Command): void {
   }
   addMirrorOptions(command)
     .addHelpText('after', HELP)
-    .action((words: string[], options: Options) => install(command, words, options))
+    .action((args: string[], options: Options) => install(command, args, options))
 }
 
-async function install(command: Command, words: readonly string[], options: Options): Promise<void> {
-  const wanted = await readWantedPrograms(words, process.cwd(), options.versionFile)
+async function install(command: Command, args: readonly string[], options: Options): Promise<void> {
+  const requested = await readWantedPrograms(args, process.cwd(), options.versionFile)
   const env = (await Session.find())?.restore(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
-  for (const { program } of wanted) assertReplaceable(join(directory, executableName(program.name, platform)))
+  for (const { program } of requested) assertReplaceable(join(directory, executableName(program.name, platform)))
   using mirror = await retry(() => openMirrorFor(command))
-  assertServed(wanted, mirror)
+  assertServed(requested, mirror)
   const { connection } = mirror
   await using cache = await ProgramCache.open()
   // All are verified before the first one is installed.
   const verified = []
-  for (const each of wanted) {
+  for (const each of requested) {
     const { name } = each.program
     const keys = await readProgramKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
     try {
@@ -96,9 +96,9 @@ async function install(command: Command, words: readonly string[], options: Opti
     const { program, version, keyId } = archive
     const path = await installExecutable(archive, { file, directory, platform })
     programs.push({ name: program.name, version, path, keyId, cached: isCached })
-    const facts = `${isCached ? 'from the local cache' : `from ${mirror.name}`}, signed by ${keyId}`
+    const provenance = `${isCached ? 'from the local cache' : `from ${mirror.name}`}, signed by ${keyId}`
     if (!options.json)
-      await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${facts}\n`)
+      await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${provenance}\n`)
   }
   for (const problem of new Set(programs.flatMap(({ path }) => findPathProblem(path, env) ?? [])))
     note(`warning: ${problem}`)
@@ -118,7 +118,7 @@ async function retry<T>(work: () => Promise<T>): Promise<T> {
   return await work()
 }
 
-/** What a replica that restarts or a busy load balancer causes. The mirror's own errors, which have a code, are final. */
+/** True for errors from a restarting replica or a busy load balancer. The mirror's own error codes are final. */
 function isTransient(error: MirrorError): boolean {
   if (error.is('UPSTREAM_UNREACHABLE')) return ['ECONNRESET', 'ECONNREFUSED'].includes(errnoOf(error.cause) ?? '')
   if (!error.is('UPSTREAM_STATUS')) return false
@@ -126,14 +126,14 @@ function isTransient(error: MirrorError): boolean {
 }
 
 /** A range does not fall back to an older release, because an outage must not change which version runs. */
-function addOutageAdvice(error: unknown, wanted: WantedProgram): void {
-  if (findExactVersion(wanted.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
+function addOutageAdvice(error: unknown, requested: WantedProgram): void {
+  if (findExactVersion(requested.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
   if (error.fields.detail?.startsWith('UPSTREAM_'))
-    error.message += `\n"${wanted.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
+    error.message += `\n"${requested.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }
 
-function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
-  const missing = wanted.find(({ program }) => !profile.programs?.includes(program.name))
+function assertServed(requested: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
+  const missing = requested.find(({ program }) => !profile.programs?.includes(program.name))
   if (missing === undefined) return
   const remedy = `if you have a token or a login for it, check ${TOKEN_VARIABLE} or run "terramirror login". Otherwise its operator must add "programs: {}" to the configuration, or allow the program in the policy`
   throw new CommandError(`${name} does not serve ${missing.program.name} to you; ${remedy}`)

@@ -17,7 +17,7 @@ import { readText } from '../prepare/declared-providers.ts'
 import { PLATFORM } from '../prepare/prepare-provider.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
 
-const FILES_AT_ONCE = 32
+const FILE_CONCURRENCY = 32
 /** Terragrunt keeps a source below two SHA-1 hashes in base64url. */
 const TERRAGRUNT_DOWNLOAD = /(?:(?:^|\/)[\w-]{26}[AEIMQUYcgkosw048]){2}$/
 
@@ -63,7 +63,7 @@ export function defineLock(command: Command): void {
       const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
       using mirror = await openMirrorFor(command)
       await using hashes = new MirrorHashes(mirror)
-      const limit = new ConcurrencyLimit(FILES_AT_ONCE)
+      const limit = new ConcurrencyLimit(FILE_CONCURRENCY)
       const results = await withWaitNotice(
         'Waiting for the mirror to fetch and verify providers…',
         Promise.all(files.map((file) => limit.run(() => completeLockFile(file, hashes, { ...options, platforms })))),
@@ -85,7 +85,7 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
   const found = paths.flatMap((top) => {
     if (statSync(top, { throwIfNoEntry: false })?.isFile()) return [top]
     const onSkipped = ({ file, reason }: { file: string; reason: string }) => note(`${join(top, file)}: ${reason}`)
-    const isExcluded = (path: string) => isDownload(top, path)
+    const isExcluded = (path: string) => isDownloadDirectory(top, path)
     return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped })].flatMap(
       ({ path, entries }) => {
         const file = join(path, LOCK_FILE)
@@ -101,8 +101,8 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
   return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
 }
 
-/** Whether a tool keeps modules in this directory. The name does not tell, because of `TF_DATA_DIR` and `TG_DOWNLOAD_DIR`. */
-function isDownload(top: string, path: string): boolean {
+/** Whether a tool downloads modules here. `TF_DATA_DIR` and `TG_DOWNLOAD_DIR` can give the directory any name. */
+function isDownloadDirectory(top: string, path: string): boolean {
   const manifest = attempt(() => readText(join(top, path, 'modules.json'))) ?? ''
   return TERRAGRUNT_DOWNLOAD.test(path) || manifest.startsWith('{"Modules":[{"Key":')
 }

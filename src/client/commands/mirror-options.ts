@@ -21,7 +21,7 @@ export interface MirrorFlags {
 /** Adds the options by which a command on a client's machine finds its mirror, trusts it and signs in. */
 export function addMirrorOptions(
   command: Command,
-  aboutTokenFile = 'a file with the token, instead of TERRAMIRROR_TOKEN',
+  tokenFileHelp = 'a file with the token, instead of TERRAMIRROR_TOKEN',
 ): Command {
   const add = (flags: string, description: string, variable: string): void => {
     addVariableOption(command, flags, description, variable)
@@ -33,7 +33,7 @@ export function addMirrorOptions(
   )
   command.option('--local', "use the built-in mirror instead of a team's")
   addTrustOptions(command)
-  add('--token-file <file>', aboutTokenFile, 'TERRAMIRROR_TOKEN_FILE')
+  add('--token-file <file>', tokenFileHelp, 'TERRAMIRROR_TOKEN_FILE')
   add(
     '--audience <text>',
     "for the OIDC token of a GitHub Actions job; default: the mirror's URL",
@@ -57,9 +57,9 @@ export type MirrorChoice =
 type NamedMirror = OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied'>
 
 /**
- * The mirror that the options name. Below an `exec`, that is the mirror of the `exec`, unless a flag names another.
- * Without any of these, it is the default mirror, and only without that the built-in one. Contacts nothing.
- * @throws CommandError wrong use
+ * Chooses the mirror that the options name. Inside an `exec`, that is the mirror of the `exec`, unless a flag names
+ * another. The fallback is the default mirror, and then the built-in one. Sends no requests.
+ * @throws CommandError for a usage error
  */
 export async function chooseMirror(command: Command): Promise<MirrorChoice> {
   const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
@@ -78,12 +78,18 @@ export async function chooseMirror(command: Command): Promise<MirrorChoice> {
   return { kind: 'team', source, url: parseBaseUrl(mirror, option), isDefault: !named, options }
 }
 
-/** Opens the mirror of `chooseMirror`. @throws CommandError wrong use; MirrorError as `openMirror` */
+/**
+ * Opens the result of `chooseMirror`.
+ * @throws CommandError for a usage error; the same errors as `openMirror`
+ */
 export async function openMirrorFor(command: Command): Promise<NamedMirror> {
   return await openChosenMirror(await chooseMirror(command))
 }
 
-/** `name` is for messages. @throws MirrorError as `openMirror` */
+/**
+ * `name` is for messages.
+ * @throws the same errors as `openMirror`
+ */
 export async function openChosenMirror(choice: MirrorChoice, warn?: Warn): Promise<NamedMirror> {
   if (choice.kind === 'session') {
     const { name, baseUrl, isImplied } = choice.session.settings

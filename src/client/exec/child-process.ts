@@ -17,18 +17,18 @@ const SIGNALS: readonly NodeJS.Signals[] =
 /** How a command ended: with an exit code, or by a signal. */
 export type Ending = number | NodeJS.Signals
 
-type Witness = ChildProcessByStdio<Writable, Readable, null>
+type SignalProbe = ChildProcessByStdio<Writable, Readable, null>
 
 /**
- * Runs commands with the descriptors of this process. While it is open, only SIGKILL ends this process, and then ends the
- * command too. The running command gets each other signal exactly once: after a second one, Terraform exits without saving
- * its state.
+ * Runs commands with the descriptors of this process. While it is open, only SIGKILL ends this process, which also
+ * kills the command. The command gets every other signal exactly once, because after a second one, Terraform exits
+ * without saving its state.
  */
 export class CommandRunner implements Disposable {
   readonly #interrupted = new AbortController()
   readonly #ignoresHangup = wasHangupIgnored()
   #child: ChildProcess | undefined
-  #witness: Witness | undefined
+  #signalProbe: SignalProbe | undefined
   #handled = Promise.resolve()
 
   constructor() {
@@ -45,23 +45,23 @@ export class CommandRunner implements Disposable {
    * its standard output, and it has no standard input or error.
    * @throws the system error if it cannot be started
    */
-  async run(words: readonly string[], env: NodeJS.ProcessEnv, onLine?: (line: string) => void): Promise<Ending> {
+  async run(argv: readonly string[], env: NodeJS.ProcessEnv, onLine?: (line: string) => void): Promise<Ending> {
     if (this.interrupted.aborted) return this.interrupted.reason as NodeJS.Signals
-    const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...words] : words
-    const windows = process.platform === 'win32' ? resolveWindowsCommand(words, env) : undefined
+    const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...argv] : argv
+    const windows = process.platform === 'win32' ? resolveWindowsCommand(argv, env) : undefined
     const { file, args: rest, ...quoting } = windows ?? { file: program, args }
     const stdio = onLine ? (['ignore', 'pipe', 'ignore'] as const) : listInheritedStdio()
     const child = spawnInheriting(file, rest, { ...quoting, env, stdio })
     if (onLine && child.stdout) createInterface(child.stdout).on('line', onLine)
     this.#child = child
-    this.#witness = startWitness(child)
+    this.#signalProbe = startSignalProbe(child)
     try {
       const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals]
       return code ?? signal
     } finally {
       child.stdout?.destroy()
       this.#child = undefined
-      this.#witness?.kill('SIGKILL')
+      this.#signalProbe?.kill('SIGKILL')
     }
   }
 
@@ -79,7 +79,7 @@ export class CommandRunner implements Disposable {
     })
   }
 
-  /** A command such as `timeout` leaves our process group for one that has its ID. Without us, that group would get the signal. */
+  /** A command such as `timeout` moves to its own process group. Without `exec`, that group would get the signal. */
   #signalOwnGroup(signal: NodeJS.Signals): void {
     try {
       if (this.#child?.pid !== undefined) process.kill(-this.#child.pid, signal)
@@ -89,35 +89,35 @@ export class CommandRunner implements Disposable {
   }
 
   /**
-   * A terminal and many CI runners signal the whole process group. Node.js does not tell who sent a signal. So a `cat` waits
-   * in the group: if it still echoes, the signal was for this process alone.
+   * A terminal and many CI runners signal the whole process group, and Node.js does not report a signal's sender. So a
+   * `cat` waits in the group as a probe. If it still echoes, the signal was for this process alone.
    */
   async #hasReachedGroup(): Promise<boolean> {
-    const witness = this.#witness
-    if (witness?.pid === undefined) return false
-    if (witness.exitCode === null && witness.signalCode === null) {
+    const probe = this.#signalProbe
+    if (probe?.pid === undefined) return false
+    if (probe.exitCode === null && probe.signalCode === null) {
       const hasEchoed = await new Promise<boolean>((settle) => {
         const onExit = (): void => settle(false)
-        witness.once('exit', onExit).stdout.once('data', () => {
-          witness.off('exit', onExit)
+        probe.once('exit', onExit).stdout.once('data', () => {
+          probe.off('exit', onExit)
           settle(true)
         })
-        witness.stdin.write('\n')
+        probe.stdin.write('\n')
       })
       if (hasEchoed) return false
     }
-    if (witness === this.#witness) this.#witness = this.#child && startWitness(this.#child)
+    if (probe === this.#signalProbe) this.#signalProbe = this.#child && startSignalProbe(this.#child)
     return true
   }
 }
 
-/** Its input ends only if this process is killed. It then kills the command, which the sender of that signal meant to do. */
-function startWitness({ pid }: ChildProcess): Witness | undefined {
+/** The probe's input ends only if this process is killed. It then kills the command, as the sender intended. */
+function startSignalProbe({ pid }: ChildProcess): SignalProbe | undefined {
   if (process.platform === 'win32' || pid === undefined) return undefined
   const script = `command -p cat && kill -KILL ${pid}`
-  const witness = spawn('/bin/sh', ['-c', script], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] })
-  for (const emitter of [witness, witness.stdin]) emitter.on('error', () => undefined)
-  return witness
+  const probe = spawn('/bin/sh', ['-c', script], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] })
+  for (const emitter of [probe, probe.stdin]) emitter.on('error', () => undefined)
+  return probe
 }
 
 /**

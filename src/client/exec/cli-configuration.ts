@@ -23,9 +23,10 @@ export interface Redirection {
 }
 
 /**
- * The user's CLI configuration with every origin pointed at the forwarder. It uses `host` blocks because they accept plain
- * HTTP, which a network mirror does not. All else is kept: credentials, the plugin cache, local mirrors, overrides.
- * A built-in mirror that nobody asked for does not replace a remote mirror that the user chose, which may have a policy or
+ * The user's CLI configuration, with every origin pointed at the forwarder. It uses `host` blocks because, unlike a
+ * network mirror, they accept plain HTTP. Credentials, the plugin cache, local mirrors, overrides and all else are
+ * kept.
+ * A built-in mirror that is only the default does not replace the user's remote mirror, which may have a policy or
  * private providers.
  */
 export async function redirectCliConfiguration(
@@ -49,12 +50,12 @@ export async function redirectCliConfiguration(
   return [...kept, ...(await Promise.all(origins.map((origin) => createHostBlock(origin, settings, redirection))))]
 }
 
-/** Whether a `host` block of the user's replaces a public registry. The built-in mirror serves others only if told to. */
+/** Whether the user's `host` block replaces a public registry. The built-in mirror serves others only on request. */
 export function hasOwnMirror(origin: Hostname, { hosts }: ClientSettings, env: NodeJS.ProcessEnv): boolean {
   return isPublicRegistry(origin) && !isTerragruntCache(env) && hosts.some(({ label }) => isLabelOf(origin, label))
 }
 
-/** A remote mirror would get the requests before the `host` block does, so `direct` takes over its part of the origins. */
+/** A remote mirror would get requests before the `host` block, so the redirected origins move to `direct`. */
 function redirectInstallation(block: Hcl1Item, client: Client, origins: readonly Hostname[]): Hcl1Item {
   if (block.value.kind !== 'object') return block
   const methods = block.value.items.flatMap((method) => {
@@ -86,7 +87,7 @@ async function createHostBlock(
 ): Promise<Hcl1Item> {
   const { session, env } = redirection
   const given = await findOtherServices(origin, settings, redirection)
-  // Terragrunt's provider cache must see the client's requests. It passes them on by the configuration that it has read.
+  // Terragrunt's provider cache must see the client's requests. It forwards them by the configuration that it read.
   const services = {
     ...given,
     'providers.v1':
@@ -98,8 +99,8 @@ async function createHostBlock(
 }
 
 /**
- * A `host` block replaces all services of its host, also remote state and runs. Those need a token, so only a host for
- * which the user may have one is asked what else it offers.
+ * A `host` block replaces all services of its host, including remote state and runs. Those need a token, so service
+ * discovery runs only for a host for which the user may have one.
  */
 async function findOtherServices(
   origin: Hostname,

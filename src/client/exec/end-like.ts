@@ -5,14 +5,14 @@ import { CommandError } from '../../command-line/command-error.ts'
 import { note } from '../../command-line/terminal/output.ts'
 import type { Ending } from './child-process.ts'
 
-/** Makes this process end as the command did, or as a shell does that cannot start it. */
+/** Makes this process exit the way the command did, or the way a shell would if the command cannot start. */
 export async function endLike([program, ...args]: readonly string[], run: () => Promise<Ending>): Promise<void> {
   if (
     args.some((arg) => arg.includes('\uFFFD')) &&
     !isUtf8(await readFile('/proc/self/cmdline').catch(() => Buffer.of()))
   )
     throw new CommandError('an argument is not valid UTF-8 and would be changed; pass it in a variable or a script')
-  const ending = await run().catch((error: NodeJS.ErrnoException) => {
+  const exitStatus = await run().catch((error: NodeJS.ErrnoException) => {
     if (!error.syscall?.startsWith('spawn')) throw error
     const isMissing = error.code === 'ENOENT'
     const advice = /^(?:terraform|tofu|terragrunt)$/.test(program ?? '')
@@ -21,7 +21,7 @@ export async function endLike([program, ...args]: readonly string[], run: () => 
     note(isMissing ? `${program}: command not found${advice}` : `cannot run ${program} (${error.code})`)
     return isMissing ? 127 : 126
   })
-  process.exitCode = typeof ending === 'number' ? ending : 128 + constants.signals[ending]
+  process.exitCode = typeof exitStatus === 'number' ? exitStatus : 128 + constants.signals[exitStatus]
   // A shell stops a script or a loop only if the command died of the signal.
-  if (/^SIG(?:INT|TERM|HUP|KILL|USR2|ALRM)$/.test(String(ending))) process.kill(process.pid, ending)
+  if (/^SIG(?:INT|TERM|HUP|KILL|USR2|ALRM)$/.test(String(exitStatus))) process.kill(process.pid, exitStatus)
 }

@@ -6,25 +6,25 @@ import { endLike } from './end-like.ts'
 import { identifyClient, runClient } from './run-client.ts'
 import { NODE_OPTIONS_VARIABLE, Session } from './session.ts'
 
-/*
- * `terramirror exec-client SESSION CLIENT ARGUMENTS…`, which a shim calls for Terragrunt, or if the client will download
- * something. It runs once for every root module, so it loads nothing of the other commands.
+/**
+ * `terramirror exec-client SESSION CLIENT ARGUMENTS…`. A shim calls it for Terragrunt, or if the client will download
+ * something. It runs once for every root module, so it loads none of the other commands.
  */
 
-const [directory, ...words] = process.argv.slice(3)
+const [directory, ...argv] = process.argv.slice(3)
 process.stderr.on('error', () => undefined)
 
-await endLike(words, async () => {
+await endLike(argv, async () => {
   using runner = new CommandRunner()
   const { [NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
   const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
-  const client = identifyClient(words[0] ?? '')
+  const client = identifyClient(argv[0] ?? '')
   const session = await Session.find(directory)
   if (!session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
-  if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(words, { session, runner, env })
+  if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(argv, { session, runner, env })
   // The client itself reports a mirror that cannot be reached.
   using mirror = await session.openMirror().catch(() => undefined)
-  return await runClient(client, words, { session, mirror, runner, env, warn: note })
+  return await runClient(client, argv, { session, mirror, runner, env, warn: note })
 }).catch((error: unknown) => {
   process.exitCode = 1
   reportFailure(error)

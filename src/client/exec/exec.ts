@@ -72,48 +72,48 @@ export async function execute(
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
   const { variables, gitVariables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 
-  let ending: Ending
+  let exitStatus: Ending
   if (client === undefined) {
     if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
     const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
     const redirected = { ...env, ...variables, ...fallback?.variables }
-    ending = isTerragrunt(program)
+    exitStatus = isTerragrunt(program)
       ? await (await import('./run-terragrunt.ts')).runTerragrunt(command, { session, runner, env: redirected })
       : await runner.run(command, redirected)
     await fallback?.warnOfChanges()
   } else if (isDownloading(args)) {
     // The client may be a wrapper that resets the PATH.
-    ending = await runClient(client, command, { session, mirror, runner, env: { ...env, ...gitVariables }, warn })
+    exitStatus = await runClient(client, command, { session, mirror, runner, env: { ...env, ...gitVariables }, warn })
   } else {
     // Its provisioners may start a client too.
-    ending = await runner.run(command, { ...env, ...variables })
+    exitStatus = await runner.run(command, { ...env, ...variables })
   }
 
   for (const report of await session.readReports()) traffic.addReport(report)
-  if (ending !== 0 && !runner.interrupted.aborted && traffic.listNeeds().length > 0)
+  if (exitStatus !== 0 && !runner.interrupted.aborted && traffic.listNeeds().length > 0)
     await (await import('./explain-failure.ts')).explainFailure(traffic, forwarder, runner.interrupted)
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
     await new ProviderStore(findCacheDirectory()).trim(findCacheLimit()).catch((error: Error) => warn(error.message))
   }
-  return { ending, traffic }
+  return { ending: exitStatus, traffic }
 }
 
-/** Shims and nested commands run in other directories, where a relative path would give each root module its own cache. */
+/** Shims and nested commands change directory, so a relative path would give each root module its own cache. */
 function resolveOwnPaths(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(
     PATH_VARIABLES.flatMap((name) => (env[name] && !isAbsolute(env[name]) ? [[name, resolve(env[name])]] : [])),
   )
 }
 
-/** Writes the shims, and rules for a git that skips them. `variables` make a command use both, and `gitVariables` only the rules. */
+/** Writes the shims, and rules for a git that skips them. `variables` enable both, `gitVariables` only the rules. */
 async function intercept(
   session: Session,
   git: GitSettings,
   env: NodeJS.ProcessEnv,
 ): Promise<{ variables: NodeJS.ProcessEnv; gitVariables?: NodeJS.ProcessEnv; obstacle?: string }> {
-  const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
-  if (obstacle !== undefined) return { variables: await writeStaticRules(session, git, env), obstacle }
+  const blocker = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
+  if (blocker !== undefined) return { variables: await writeStaticRules(session, git, env), obstacle: blocker }
   await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
   const gitVariables = await writeHelperRules(session, git, env)
   const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)

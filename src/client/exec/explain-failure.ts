@@ -19,50 +19,55 @@ import { readBody } from '../http-request.ts'
 import type { Forwarder } from './forwarder.ts'
 import { mergeNeeds, type Need, type Traffic } from './traffic.ts'
 
-const LIMIT_MS = 5_000
-const AT_ONCE = 6
+const TIMEOUT_MS = 5_000
+const CONCURRENCY = 6
 /** More do not fit in a URL. */
 const MAX_HASHES = 24
 /** Other errors, such as an expired token or too much load, say nothing about the item. */
 const CAUSES =
   /^(?:(?!ROUTE_)\w+_NOT_FOUND|NOT_CACHED|NO_\w+_SERVICE|ORIGIN_NOT_ALLOWED|(?:UPSTREAM|BUCKET)_\w+|CONFIGURATION_FILE_INVALID)$/
 
-type Get = (path: string) => Promise<JsonObject>
+type GetJson = (path: string) => Promise<JsonObject>
 
-const Versions = z.object({ versions: z.array(z.object({ version: z.string() })) })
-const VersionList = z.union([
-  Versions,
-  z.object({ modules: z.tuple([Versions]) }).transform(({ modules }) => modules[0]),
+const versionsSchema = z.object({ versions: z.array(z.object({ version: z.string() })) })
+const versionListSchema = z.union([
+  versionsSchema,
+  z.object({ modules: z.tuple([versionsSchema]) }).transform(({ modules }) => modules[0]),
 ])
 
-/** Asks the mirror about what failed clients needed, which also tells its operator. Adds each cause to `traffic`. Never rejects. */
+/**
+ * Queries the mirror about the requirements of failed clients, which also notifies its operator. Adds each cause to
+ * `traffic`. Never rejects.
+ */
 export async function explainFailure(traffic: Traffic, forwarder: Forwarder, interrupted: AbortSignal): Promise<void> {
-  const signal = AbortSignal.any([interrupted, AbortSignal.timeout(LIMIT_MS)])
-  const get: Get = async (path) => {
+  const signal = AbortSignal.any([interrupted, AbortSignal.timeout(TIMEOUT_MS)])
+  const get: GetJson = async (path) => {
     signal.throwIfAborted()
     const response = await forwarder.request(path, { signal })
     return parseJsonObject(await readBody(response, new URL(forwarder.url))) ?? {}
   }
-  const limit = new ConcurrencyLimit(AT_ONCE)
+  const limit = new ConcurrencyLimit(CONCURRENCY)
   const failures: unknown[] = []
-  const findCauses = async (needs: readonly Need[]) => {
-    const found = needs.map(async (need) => {
-      const cause = await limit.run(() => findCause(need, get)).catch((error: unknown) => void failures.push(error))
-      return cause === undefined ? [] : { ...need, cause }
+  const findCauses = async (requirements: readonly Need[]) => {
+    const found = requirements.map(async (requirement) => {
+      const cause = await limit
+        .run(() => findCause(requirement, get))
+        .catch((error: unknown) => void failures.push(error))
+      return cause === undefined ? [] : { ...requirement, cause }
     })
     return (await Promise.all(found)).flat()
   }
   const causes = await findCauses(traffic.listNeeds())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
   const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
-  const next = mergeNeeds(causes.filter(needsTransfer).flatMap((need) => need.next ?? []))
+  const next = mergeNeeds(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
   causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
   for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
     if (first === undefined) continue
     const { address, cause } = first
-    const places = new Set([first, ...others].flatMap((each) => each.places ?? []))
-    const where = Array.from(places, (place) => relative('.', place)).join(', ')
+    const files = new Set([first, ...others].flatMap((each) => each.places ?? []))
+    const where = Array.from(files, (file) => relative('.', file)).join(', ')
     const remedy =
       where.includes(LOCK_FILE) && cause.includes('VERSION_NOT_FOUND')
         ? '; "init -upgrade" selects another version'
@@ -70,14 +75,14 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
     traffic.explain(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
   }
   if (failures.length === 0 || interrupted.aborted) return
-  const reason = signal.aborted ? `it did not respond within ${LIMIT_MS / 1_000} s` : messageOf(failures[0])
+  const reason = signal.aborted ? `it did not respond within ${TIMEOUT_MS / 1_000} s` : messageOf(failures[0])
   traffic.explain('', `could not check whether the mirror has everything that the command needed: ${reason}`)
 }
 
 /** Undefined if the mirror has the item for this caller. */
 async function findCause(
   { address, version, directory, platform = '', hashes = [] }: Need,
-  get: Get,
+  get: GetJson,
 ): Promise<string | undefined> {
   const called = directory ? { directory } : {}
   if (isRepositoryName(address)) {
@@ -101,7 +106,7 @@ async function findCause(
   if (response.code !== 'ROUTE_NOT_FOUND') return readCause(response)
 
   // An older mirror has only the list. If that fails too, the summary has the error that the client got.
-  const { data } = VersionList.safeParse(await get(`v1/${kind}s/${path}/versions`))
+  const { data } = versionListSchema.safeParse(await get(`v1/${kind}s/${path}/versions`))
   const versions = sortVersions(data?.versions.flatMap((each) => SYNTAX[kind].parseVersion(each.version) ?? []) ?? [])
   if (data === undefined || newestMatching(versions, constraint) !== undefined) return undefined
   const offer = nameNearestVersions(versions, constraint)

@@ -24,11 +24,11 @@ const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$
 export interface Forwarder extends Disposable {
   /** `http://127.0.0.1:PORT/`. */
   readonly url: string
-  /** A request needs this as its first path segment, or in `SECRET_HEADER`. */
+  /** A request needs this as its first path segment, or in `FORWARDER_SECRET_HEADER`. */
   readonly secret: string
   /** Gets the location of each registry module before the client does. */
   onLocation?: (address: string, location: string) => Promise<void>
-  /** Sends a request of our own the way that it would send the client's. As `MirrorConnection.request`. */
+  /** Sends a request of our own the same way as a client's. See `MirrorConnection.request`. */
   request(path: string, request: HttpRequest): Promise<MirrorResponse>
 }
 
@@ -46,7 +46,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
     forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic, forwarder }).catch((error: Error) => {
-      // The client left, or has a part of the body that must not look complete.
+      // The client has disconnected, or has a partial body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
       traffic.reject(path, { message: error.message, status: 502 })
       sendError(outgoing, 502, error.message)
@@ -86,8 +86,8 @@ async function forward(
 ): Promise<void> {
   const { profile, isBuiltIn } = mirror
   const repository = findRepository(path)
-  const isOfClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
-  if (isOfClient) traffic.expect(path)
+  const isFromClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
+  if (isFromClient) traffic.expect(path)
   const bypass = (reason?: string): void => {
     traffic.bypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
     outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
@@ -95,8 +95,8 @@ async function forward(
   if (!repository && GIT_REFS.test(path)) return bypass('a mirror cannot serve that name')
   if (repository && !matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return bypass()
   if (repository && path.endsWith('=git-receive-pack')) return bypass('a push')
-  const left = new AbortController()
-  outgoing.once('close', () => outgoing.writableFinished || left.abort())
+  const clientGone = new AbortController()
+  outgoing.once('close', () => outgoing.writableFinished || clientGone.abort())
   const { method } = incoming
   const headers = pick(incoming.headers, REQUEST_HEADERS)
   // Only version lists are large, and they are passed on unread.
@@ -104,11 +104,11 @@ async function forward(
   const body = method === 'POST' ? incoming : undefined
   const response = await fallback.request(
     path,
-    { method, headers, body, signal: left.signal },
+    { method, headers, body, signal: clientGone.signal },
     incoming.headers.authorization,
   )
   const { statusCode: status = 502, statusMessage } = response
-  if (isOfClient && status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
+  if (isFromClient && status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
     const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }
@@ -121,12 +121,12 @@ async function forward(
   const text = await readBody(response, new URL(base))
   const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
   if (repository && (isBuiltIn || UNFETCHABLE.test(code))) return bypass('the mirror cannot fetch it')
-  const detour = isOfClient ? await fallback.findDetour(path, code) : undefined
+  const detour = isFromClient ? await fallback.findDetour(path, code) : undefined
   if (detour !== undefined) {
     traffic.bypass(detour.name, `the mirror failed with ${code}`)
     return void outgoing.writeHead(detour.status, detour.headers).end(detour.body)
   }
-  if (isOfClient && status === 404) traffic.miss(path)
+  if (isFromClient && status === 404) traffic.miss(path)
   const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
   if (method !== 'HEAD')
     traffic.reject(path, { message, status, requestId: response.headers['x-request-id']?.toString() })

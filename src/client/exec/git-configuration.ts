@@ -3,7 +3,7 @@ import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
 
-/** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
+/** Git sends the secret in a header, because other users can read its URL in the process arguments. */
 export const SECRET_HEADER = 'terramirror-forwarder'
 
 /** URLs that begin with `prefix` may be served below `target`. */
@@ -14,7 +14,6 @@ export interface GitRoute {
   readonly wholeHost?: string | undefined
 }
 
-/** What it takes to send git through a forwarder. */
 export interface GitSettings {
   readonly url: string
   readonly secret: string
@@ -28,16 +27,16 @@ export type GitConfiguration = readonly (readonly [key: string, value: string])[
 export function listGitRoutes({ git }: ClientProfile, url: string, isBuiltIn: boolean): GitRoute[] {
   const routes = listGitPrefixes(git).flatMap(({ prefix, host, path }) => {
     const starts = (git[host]?.include ?? []).map((pattern) => encodeURI(pattern.replace(/\*.*/, '')))
-    const endings = [...starts, ...starts.map((start) => start.toLowerCase())].flatMap((start) => {
+    const suffixes = [...starts, ...starts.map((start) => start.toLowerCase())].flatMap((start) => {
       if (start.length > path.length) return start.startsWith(path) ? [start.slice(path.length)] : []
-      // The built-in mirror takes whole public hosts without being asked, and ssh is how people reach private repositories.
+      // The built-in mirror covers whole public hosts by default, and people reach private repositories over ssh.
       return path.startsWith(start) && !isBuiltIn ? [''] : []
     })
-    if (prefix.startsWith('https:')) endings.push('')
-    return [...new Set(endings)].map((ending) => ({
-      prefix: prefix + ending,
-      target: `${url}git/${host}/${path}${ending}`,
-      wholeHost: ending === '' ? host : undefined,
+    if (prefix.startsWith('https:')) suffixes.push('')
+    return [...new Set(suffixes)].map((suffix) => ({
+      prefix: prefix + suffix,
+      target: `${url}git/${host}/${path}${suffix}`,
+      wholeHost: suffix === '' ? host : undefined,
     }))
   })
   return routes.sort((a, b) => b.prefix.length - a.prefix.length)
@@ -71,15 +70,16 @@ export function allowsProtocol(
 }
 
 /**
- * The routes to use for URLs that are not known in advance. If the mirror does not serve such a URL, the forwarder redirects
- * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So a host that has those is left out.
+ * The routes for URLs that are not known in advance. If the mirror does not serve such a URL, the forwarder redirects
+ * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So hosts with such settings are
+ * omitted.
  */
 export function listSafeRoutes({ routes }: GitSettings, user: GitConfiguration): GitRoute[] {
   const settings = user.filter(([key]) => /^(?:url|http)\./.test(key)).map((entry) => entry.join(' '))
   return routes.filter(({ wholeHost }) => !wholeHost || !settings.some((text) => text.includes(wholeHost)))
 }
 
-/** A configuration file that makes git fetch by these routes. It is for `includeGitConfiguration` with the same `env`. */
+/** A configuration file that makes git fetch by these routes. Pass the same `env` to `includeGitConfiguration`. */
 export function formatGitConfiguration(
   routes: readonly GitRoute[],
   { url, secret }: GitSettings,
@@ -110,7 +110,7 @@ export function formatSetting(key: string, value: string): string {
   return `[${section}${subsection === undefined ? '' : ` ${quote(subsection)}`}]\n\t${name} = ${quote(value)}\n`
 }
 
-/** The variables that make git read `file` after the user's own settings in `env`. `keys` may set conditions with `includeIf`. */
+/** The variables that make git read `file` after the user's settings in `env`. `keys` may use `includeIf`. */
 export function includeGitConfiguration(
   file: string,
   env: NodeJS.ProcessEnv,

@@ -23,11 +23,15 @@ import type { Session } from './session.ts'
  */
 
 const HELPER = new URL(`./git-remote-helper.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url)
-/** Git checks a helper's name against the allowed protocols. It allows this one even for submodules, and has no such helper. */
+/**
+ * Git checks a helper's name against the allowed protocols. It allows ssh even for submodules, and has no helper of
+ * that name.
+ */
 const HELPER_NAME = 'ssh'
 
 /**
- * Writes rules that hand connections to the remote helper, which decides as the shim does. Resolves to the variables that apply them.
+ * Writes rules that hand connections to the remote helper, which routes them as the shim does.
+ * @returns the variables that apply the rules
  * @throws plain system errors
  */
 export async function writeHelperRules(
@@ -54,7 +58,7 @@ export async function writeHelperRules(
   return { GIT_CONFIG_PARAMETERS: addGitParameters(listModuleIncludes(session, env), env) }
 }
 
-/** As `writeHelperRules`, for where no script can run. These rules lead straight to the forwarder. */
+/** Replaces `writeGitRemoteHelperRules` where no script can run. These rules lead straight to the forwarder. */
 export async function writeStaticRules(
   { gitConfigFile }: Session,
   git: GitSettings,
@@ -72,7 +76,7 @@ export async function writeStaticRules(
   )
 }
 
-/** The entries that `writeHelperRules` adds to `GIT_CONFIG_PARAMETERS`: for each module, and for its submodules. */
+/** The entries that `writeGitRemoteHelperRules` adds to `GIT_CONFIG_PARAMETERS`, for modules and their submodules. */
 export function listModuleIncludes({ gitHelperFile }: Session, env: NodeJS.ProcessEnv): string[] {
   return [...MODULE_WORK_TREES, ...inDataDirectory('modules/*', env)]
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])

@@ -12,10 +12,10 @@ import {
 } from './git-configuration.ts'
 import { findServedTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
 
-/*
- * The program that a git without a shim runs when it connects to the remote of a module (see `git-module-rules.ts`):
- * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL`. It prints a shell script that acts as a remote helper (gitremote-helpers(7)),
- * either for the forwarder or for the host. Git has already applied the user's `insteadOf` rules to URL.
+/**
+ * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL`. A git without a shim runs this when it connects to a module's
+ * remote (see `git-module-rules.ts`). It prints a shell script that acts as a remote helper (gitremote-helpers(7)), for
+ * either the forwarder or the host. Git has already applied the user's `insteadOf` rules to URL.
  */
 
 /**
@@ -64,7 +64,7 @@ function isDownload(): boolean {
   return (command === 'clone' || command === 'fetch') && !needsOtherRefs(args)
 }
 
-/** Empty if the system does not tell. */
+/** Empty if the system does not expose it. */
 function readParentCommand(pid: string): string[] {
   const ps = (field: string, of: string) =>
     execFileSync('/bin/ps', ['-ww', '-o', `${field}=`, '-p', of], { timeout: 10_000 })

@@ -10,33 +10,34 @@ import { type GitSettings, SECRET_HEADER } from './git-configuration.ts'
 /** Git's own options whose value may be the next argument. */
 export const WITH_VALUE = ['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source']
 /** Names refs other than branches and tags, in full or as `pull/7/head`. */
-const OTHER_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
+const UNMIRRORED_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
 
 /** Splits the arguments of `git OPTIONS… COMMAND ARGS…`. */
-export function parseGitCall(words: readonly string[]): { options: string[]; command: string; args: string[] } {
+export function parseGitCall(argv: readonly string[]): { options: string[]; command: string; args: string[] } {
   let position = 0
-  while (words[position]?.startsWith('-')) position += WITH_VALUE.includes(words[position] ?? '') ? 2 : 1
-  const [command = '', ...args] = words.slice(position)
-  return { options: words.slice(0, position), command, args }
+  while (argv[position]?.startsWith('-')) position += WITH_VALUE.includes(argv[position] ?? '') ? 2 : 1
+  const [command = '', ...args] = argv.slice(position)
+  return { options: argv.slice(0, position), command, args }
 }
 
 /** The mirror lists only branches and tags. */
 export function needsOtherRefs(args: readonly string[]): boolean {
-  return args.some((arg) => arg === '--mirror' || OTHER_REFS.test(arg))
+  return args.some((arg) => arg === '--mirror' || UNMIRRORED_REFS.test(arg))
 }
 
 /** The URL of a repository at the forwarder; undefined if no route covers it. */
 export function findTarget(url: string, { routes }: GitSettings): string | undefined {
-  for (const spelling of [url, url.replace(/^https:\/\/[^/]*@/, 'https://')]) {
-    const route = routes.find(({ prefix }) => spelling.startsWith(prefix))
-    if (route !== undefined) return route.target + spelling.slice(route.prefix.length)
+  for (const variant of [url, url.replace(/^https:\/\/[^/]*@/, 'https://')]) {
+    const route = routes.find(({ prefix }) => variant.startsWith(prefix))
+    if (route !== undefined) return route.target + variant.slice(route.prefix.length)
   }
   return undefined
 }
 
 /**
- * As `findTarget`, but also undefined if the forwarder redirects to the host. It sends git's first request, which also makes the
- * mirror fetch what was just pushed. An error is left for git to show, because it may be the mirror's policy.
+ * Like `findForwarderGitUrl`, but also undefined if the forwarder redirects to the host. It sends git's first request,
+ * which also makes the mirror fetch recent pushes. An error is left for git to show, because it may come from the
+ * mirror's policy.
  */
 export async function findServedTarget(url: string, settings: GitSettings): Promise<string | undefined> {
   const target = findTarget(url, settings)

@@ -17,8 +17,8 @@ export const OWN_TOKEN_PREFIX = 'terramirror-exec:'
 const REGISTRY = /^v1\/(?:providers|modules|client\/explain)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
-/** The mirror lacks a means, such as credentials or space. It has no objection to the item. */
-const INCAPABLE = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
+/** The mirror lacks something, such as credentials or space, but has not rejected the item. */
+const FALLBACK_ERROR_CODES = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
 /** Clients give up a registry request after 10 seconds. */
 const ORIGIN_LIMIT_MS = 5_000
 
@@ -43,15 +43,15 @@ export class RegistryFallback implements Disposable {
   }
 
   /**
-   * As `MirrorConnection.request`. If the client sends a token for a private registry, a process of the built-in mirror with
-   * that token takes over the registry, whose answers may depend on it. A team's mirror never gets the token.
+   * Like `MirrorConnection.request`. If the client sends a token for a private registry, a built-in mirror process with
+   * that token takes over the registry, whose responses may depend on it. A team's mirror never gets the token.
    */
   async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
-    // Terragrunt's provider cache sets tokens of its own for all registries, and sends us the token of our own registry.
+    // Terragrunt's provider cache sets its own tokens for all registries, and sends us our own registry's token.
     const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
-    const isUsers = token !== undefined && !token.startsWith(OWN_TOKEN_PREFIX)
-    if (host && isUsers && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
+    const isUserToken = token !== undefined && !token.startsWith(OWN_TOKEN_PREFIX)
+    if (host && isUserToken && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
     if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
     const found = this.#withToken.get(host) ?? this.#connectWithToken(host)
     this.#withToken.set(host, found)
@@ -59,11 +59,12 @@ export class RegistryFallback implements Disposable {
   }
 
   /**
-   * Asks the origin where the files are, after the mirror has failed with `code`. Only downloads take a detour: the version
-   * still comes from the mirror's list, and the mirror must agree. Undefined if the mirror's error stands.
+   * Requests the download location from the origin, after the mirror has failed with `code`. Only downloads are
+   * redirected: the version still comes from the mirror's list, and the mirror must allow it. Undefined if the mirror's
+   * error is final.
    */
   async findDetour(path: string, code: string): Promise<Detour | undefined> {
-    if (!INCAPABLE.test(code)) return undefined
+    if (!FALLBACK_ERROR_CODES.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined
     const host = decodePath(label)
@@ -73,20 +74,20 @@ export class RegistryFallback implements Disposable {
     try {
       const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
       const query = new URLSearchParams({ address: decodePath(name), version: decodePath(version ?? '') })
-      const verdict = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_PATH}?${query}`, signal)
-      if (parseJsonObject(verdict)?.allowed !== true) return undefined
+      const decision = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_PATH}?${query}`, signal)
+      if (parseJsonObject(decision)?.allowed !== true) return undefined
       const base = findService(await discoverServices(host as Hostname, signal), service)
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
       const response = await fetchFollowing(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })
       if (response.status >= 300) return undefined
-      const document = parseJsonObject(response.body) ?? {}
-      const link = os === undefined ? document.location || response.headers['x-terraform-get'] : document.download_url
+      const metadata = parseJsonObject(response.body) ?? {}
+      const link = os === undefined ? metadata.location || response.headers['x-terraform-get'] : metadata.download_url
       if (typeof link !== 'string') return undefined
       if (os !== undefined) return { name, status: 302, headers: { location: new URL(link, url).href } }
       const location = /^\.{0,2}\//.test(link) ? new URL(link, url).href : link
       const headers = { 'content-type': 'application/json', 'x-terraform-get': location }
-      return { name, status: 200, headers, body: JSON.stringify({ ...document, location }) }
+      return { name, status: 200, headers, body: JSON.stringify({ ...metadata, location }) }
     } catch {
       return undefined
     }

@@ -33,7 +33,7 @@ export function findRepository(path: string): RepositoryAddress | undefined {
   return host === undefined ? undefined : findRepositoryAddress(host, decodePath(name))
 }
 
-/** The address that a path requests, as `nameOf` writes it. */
+/** The address that a path requests, in the format of `getWarmLineAddress`. */
 export function findName(path: string): string | undefined {
   const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
   const item = provider ?? module ?? findItem(path)
@@ -47,8 +47,8 @@ export function findItem(path: string): string | undefined {
   if (path.startsWith(RELEASES_PATH)) return findProgramItem(path.slice(RELEASES_PATH.length))
   const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
   const [, ...module] = MODULE_LOCATION.exec(path) ?? []
-  const words = module.length > 0 ? ['module', ...module] : provider
-  return words.length === 0 ? undefined : decodePath(words.join(' '))
+  const fields = module.length > 0 ? ['module', ...module] : provider
+  return fields.length === 0 ? undefined : decodePath(fields.join(' '))
 }
 
 function findProgramItem(path: string): string | undefined {

@@ -13,21 +13,21 @@ import {
 } from './git-configuration.ts'
 import { findServedTarget, findTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
 
-/*
- * The program that the `git` shim runs before a call that may download a module: `route-git SETTINGS_FILE GIT_ARGUMENTS…`.
- * It prints the path of a configuration file for that call, or nothing if git must run as it would without `exec`.
+/**
+ * `route-git SETTINGS_FILE GIT_ARGUMENTS…`. The `git` shim runs this before a call that may download a module. It
+ * prints the path of a configuration file for that call, or nothing if git must run as it would without `exec`.
  */
 
-const [, , settingsFile = '', ...words] = process.argv
+const [, , settingsFile = '', ...argv] = process.argv
 const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
-const { options, command, args } = parseGitCall(words)
+const { options, command, args } = parseGitCall(argv)
 
 const rules = isDownload() ? await findRules() : undefined
 if (rules !== undefined) {
   const file = `${settingsFile}-${randomUUID()}`
   writeFileSync(file, rules, { mode: 0o600 })
   process.stdout.write(file)
-  // Asking the host instead would fail on a runner that reaches only the mirror.
+  // Querying the host instead would fail on a runner that reaches only the mirror.
   if (command === 'ls-remote' && listsAllRefs())
     process.stderr.write('terramirror: the mirror lists only branches and tags; name other refs, as in "refs/pull/*"\n')
 }
@@ -93,7 +93,7 @@ function resolveSubmodule(url: string, parent: string): string {
   return parts.slice(0, parts.length - (steps.match(/\.\./g)?.length ?? 0)).join('') + url.slice(steps.length)
 }
 
-/** Leads to the forwarder if the mirror serves what the user's own rules make of `url`, and else to where they lead. */
+/** Applies the user's rules to `url`. Routes to the forwarder if the mirror serves the result, else to the result. */
 async function findRoute(url: string): Promise<GitRoute> {
   const effective = applyRules(url)
   return { prefix: url, target: (await findServedTarget(effective, settings)) ?? effective }

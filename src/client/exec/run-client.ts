@@ -21,7 +21,7 @@ export function isTerragrunt(program: string): boolean {
   return basename(program, '.exe') === 'terragrunt'
 }
 
-/** The client that a program is, by its name, which may end in a version. A `terraform` that is a link to `tofu` is OpenTofu. */
+/** Goes by the program's name, which may end in a version. A `terraform` that links to `tofu` is OpenTofu. */
 export function identifyClient(program: string, searchPath?: string): Client | undefined {
   const name = basename(program, '.exe').replace(/[-_]?v?\d+\.\d.*/, '')
   if (name !== 'terraform' && name !== 'tofu') return undefined
@@ -35,11 +35,11 @@ export function isDownloading(args: readonly string[]): boolean {
 }
 
 /**
- * Runs a client with the CLI configuration that it would read now, redirected to the forwarder. `env` is what the client
- * would get without `exec`.
+ * Runs a client with its current CLI configuration, redirected to the forwarder. `env` is the environment that the
+ * client would get without `exec`.
  * @throws the system error if the client cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
-export async function runClient(client: Client, words: readonly string[], parts: InitParts): Promise<Ending> {
+export async function runClient(client: Client, argv: readonly string[], parts: InitParts): Promise<Ending> {
   const { session, runner, warn } = parts
   const user = await readUserCliConfiguration(client, parts.env, warn)
   const configuration = await redirectCliConfiguration(user, { client, session, env: parts.env, warn })
@@ -49,22 +49,22 @@ export async function runClient(client: Client, words: readonly string[], parts:
   )
   const direct = { ...parts.env, ...routeGit(session, parts.env) }
   const env = { ...direct, TF_CLI_CONFIG_FILE: file }
-  const init = parseInitCommand(client, words, env)
+  const init = parseInitCommand(client, argv, env)
   try {
-    if (init === undefined) return await runner.run(words, env)
-    const ending = await runInit(init, { ...parts, env })
+    if (init === undefined) return await runner.run(argv, env)
+    const exitStatus = await runInit(init, { ...parts, env })
     const { interrupted: signal } = runner
-    if (signal.aborted) return ending
+    if (signal.aborted) return exitStatus
     await restoreLfsFiles(init, { env: direct, signal, session, warn })
       .then((withLfs) => session.addReport({ withLfs }))
       .catch((error: Error) => warn(`cannot check the modules for Git LFS pointers: ${error.message}`))
-    return (signal.reason as NodeJS.Signals | undefined) ?? ending
+    return (signal.reason as NodeJS.Signals | undefined) ?? exitStatus
   } finally {
     await rm(file, { force: true })
   }
 }
 
-/** Whatever git does for a client is the download of a module. */
+/** Every git call by a client downloads a module. */
 function routeGit({ gitConfigFile, gitSettingsFile, gitShims }: Session, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   if (!existsSync(gitSettingsFile)) return includeGitConfiguration(gitConfigFile, env)
   return env.PATH ? { PATH: `${gitShims}${delimiter}${env.PATH}` } : {}

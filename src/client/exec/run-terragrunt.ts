@@ -23,27 +23,27 @@ interface Invocation {
 }
 
 /**
- * Runs Terragrunt with its `tfr:///` sources going through the forwarder, and reports the sources that cannot. `env` already
- * redirects the clients and git.
+ * Runs Terragrunt with its `tfr:///` sources redirected to the forwarder, and reports the sources that cannot be. `env`
+ * already redirects the clients and git.
  * @throws the system error if Terragrunt cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
 export async function runTerragrunt(
-  words: readonly string[],
+  argv: readonly string[],
   { session, runner, env: given }: { session: Session; runner: CommandRunner; env: NodeJS.ProcessEnv },
 ): Promise<Ending> {
   // A version manager searches the PATH for the real program too, and must not find the shim again.
   const path = given.PATH?.split(delimiter).filter((each) => each !== session.terragruntShim)
   const env = { ...given, PATH: path?.join(delimiter) }
-  const invocation = { args: words.slice(1), session, env }
+  const invocation = { args: argv.slice(1), session, env }
   const units = await readTerragruntUnits(resolve(findOption(invocation, 'working-dir') ?? ''), {
     isRecursive: isRecursive(invocation),
     env: { ...env, TG_FEATURE: listOptions(invocation, 'feature').join(',') },
   })
   const { registry, obstacle } = await chooseRegistry(invocation, units)
   const source = findOption(invocation, 'source') ?? ''
-  const [, ...ofOption] = /^tfr:\/\/([^/@]+)\//.exec(source) ?? []
+  const [, ...optionHosts] = /^tfr:\/\/([^/@]+)\//.exec(source) ?? []
   const hosts = new Set(
-    [...ofOption, ...units.flatMap(({ hosts }) => hosts)].filter((host) => host !== session.settings.name),
+    [...optionHosts, ...units.flatMap(({ hosts }) => hosts)].filter((host) => host !== session.settings.name),
   )
   const bypassed = [...hosts].map(
     (host) =>
@@ -57,16 +57,16 @@ export async function runTerragrunt(
 
   await using opened = new AsyncDisposableStack()
   const variables = registry && (await startTerragruntRegistry({ registry, session, env }, opened))
-  const ending = await runner.run(words, { ...env, ...variables })
+  const exitStatus = await runner.run(argv, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
-  if (ending !== 0 && source === '') {
+  if (exitStatus !== 0 && source === '') {
     const { reportUnitNeeds } = await import('./terragrunt-needs.ts')
     await reportUnitNeeds(units, { registry, session, env }).catch(() => undefined)
   }
-  return ending
+  return exitStatus
 }
 
-/** The registry of `tfr:///` if it can be redirected, or else why not. Neither if its requests already reach a mirror. */
+/** The registry of `tfr:///`, or why it cannot be redirected. Neither if its requests already reach a mirror. */
 async function chooseRegistry(
   invocation: Invocation,
   units: readonly TerragruntUnit[],
@@ -85,19 +85,19 @@ async function chooseRegistry(
   if (hasOtherLoopbackToken(env)) return { obstacle: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
   if (units.some(({ readsDefaultRegistry }) => readsDefaultRegistry))
     return { obstacle: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
-  // The provider cache takes the default registry for that of providers too, when it reads the constraints in these files.
+  // The provider cache also applies the default registry to providers when it reads these files' constraints.
   const hasConstraints = clientOfRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
   if (hasConstraints && isEnabled(invocation, 'provider-cache'))
     return { obstacle: 'the provider cache would lock other constraints; turn it off' }
   return { registry }
 }
 
-/** The client whose registry Terragrunt takes as the default. Undefined if its name is unknown, or does not tell. */
+/** The client whose registry is Terragrunt's default. Undefined if its name is unknown or inconclusive. */
 async function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Promise<Client | undefined> {
   const { session, env } = invocation
   const restored = session.restore(env)
   const { PATH = '' } = restored
-  // For several units, Terragrunt ignores `terraform_binary`, and identifies the client only to set up its plugin cache.
+  // With several units, Terragrunt ignores `terraform_binary`, and identifies the client only for its plugin cache.
   const isIdentified = !env.TF_PLUGIN_CACHE_DIR && !isEnabled(invocation, 'no-auto-provider-cache-dir')
   if (isRecursive(invocation) && !isIdentified) return 'terraform'
   const configured = isRecursive(invocation) ? [] : (unit?.clients ?? [])
@@ -111,15 +111,15 @@ async function findClient(invocation: Invocation, [unit]: readonly TerragruntUni
   )
 }
 
-/** A script named `terraform` may run OpenTofu, so Terragrunt goes by the output of `-version`. Undefined for other files. */
+/** A script named `terraform` may run OpenTofu, so Terragrunt goes by `-version`. Undefined for other files. */
 async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv): Promise<Client | undefined> {
   if (file === undefined || (await text(createReadStream(file, { end: 1 })).catch(() => '')) !== '#!') return undefined
-  const asking = promisify(execFile)(file, ['-version'], {
+  const running = promisify(execFile)(file, ['-version'], {
     env: { ...env, CHECKPOINT_DISABLE: '1' },
     timeout: VERSION_LIMIT_MS,
   })
-  asking.child.stdin?.end()
-  const [, product] = /^(OpenTofu|Terraform) v/m.exec((await asking.catch(() => undefined))?.stdout ?? '') ?? []
+  running.child.stdin?.end()
+  const [, product] = /^(OpenTofu|Terraform) v/m.exec((await running.catch(() => undefined))?.stdout ?? '') ?? []
   return product === 'OpenTofu' ? 'tofu' : product === 'Terraform' ? 'terraform' : undefined
 }
 
@@ -129,23 +129,23 @@ function isRecursive(invocation: Invocation): boolean {
   return isNamed || isEnabled(invocation, 'all') || findOption(invocation, 'filter') !== undefined
 }
 
-/** The values of one of Terragrunt's options, from its variable and then its flags, by their current or their deprecated names. */
+/** The values of a Terragrunt option, from its variable and then its flags, including their deprecated names. */
 function listOptions(invocation: Invocation, name: string): string[] {
   const own = ownArguments(invocation)
-  const ofFlags = own.flatMap((arg, index) => {
+  const flagValues = own.flatMap((arg, index) => {
     const [, flag, value] = /^--?(?:terragrunt-)?([^=]*)(?:=(.*))?/s.exec(arg) ?? []
     return flag === name ? (value ?? own[index + 1] ?? '') : []
   })
   const variable = name.toUpperCase().replaceAll('-', '_')
-  const ofVariable = invocation.env[`TG_${variable}`] || invocation.env[`TERRAGRUNT_${variable}`]
-  return ofVariable ? [ofVariable, ...ofFlags] : ofFlags
+  const variableValue = invocation.env[`TG_${variable}`] || invocation.env[`TERRAGRUNT_${variable}`]
+  return variableValue ? [variableValue, ...flagValues] : flagValues
 }
 
 function findOption(invocation: Invocation, name: string): string | undefined {
   return listOptions(invocation, name).at(-1)
 }
 
-/** The others are for the client. */
+/** The arguments after `--` are for the client. */
 function ownArguments({ args }: Invocation): readonly string[] {
   return args.includes('--') ? args.slice(0, args.indexOf('--')) : args
 }

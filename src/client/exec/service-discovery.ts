@@ -3,8 +3,8 @@ import { type DiscoveryDocument, parseDiscoveryDocument } from '../../terraform/
 import { assertOk, fetchFollowing } from '../http-request.ts'
 
 /**
- * Fetches the service discovery document from a registry host itself.
- * @throws MirrorError as `fetchFollowing`, `assertOk` and `parseDiscoveryDocument`
+ * Fetches the service discovery document directly from a registry host.
+ * @throws the same errors as `fetchFollowingRedirects`, `assertHttpOk` and `parseDiscoveryDocument`
  */
 export async function discoverServices(hostname: Hostname, signal: AbortSignal): Promise<DiscoveryDocument> {
   const response = await fetchFollowing(new URL(`https://${hostname}/.well-known/terraform.json`), { signal })

@@ -17,15 +17,15 @@ export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
 export const LINK_MODES = ['link', 'copy'] as const
 
-const PREFIX = 'terramirror-session-'
+const DIRECTORY_PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
 const HELPER_SUFFIX = '.gitconfig'
 const LOCK_LIMIT_MS = 10_000
 /** More than the resolution of any file system's timestamps. */
 const BACKDATE_MS = 10_000
 
-/** What an `exec` tells the Terramirror commands that run below it. */
-const SessionSettings = z.object({
+/** The settings that an `exec` passes to the Terramirror commands that run inside it. */
+const sessionSettingsSchema = z.object({
   /** The forwarder with its secret. It stands in for the mirror. */
   url: z.url(),
   /** The mirror, for messages. */
@@ -42,7 +42,7 @@ const SessionSettings = z.object({
   /** The variable that names `cliConfigFile` to the command, and the value that the caller gave it. */
   configVariable: z.object({ name: z.string(), value: z.string().optional() }),
 })
-export type SessionSettings = z.infer<typeof SessionSettings>
+export type SessionSettings = z.infer<typeof sessionSettingsSchema>
 
 /** The private, temporary directory of one `exec`. It holds the user's own tokens in merged CLI configurations. */
 export class Session {
@@ -54,14 +54,17 @@ export class Session {
     this.settings = settings
   }
 
-  /** Creates a session that lasts until `opened` is disposed of, and removes those of killed processes. @throws plain system errors */
+  /**
+   * Creates a session that lasts until `opened` is disposed of. Also removes the sessions of killed processes.
+   * @throws plain system errors
+   */
   static async create(settings: SessionSettings, opened: AsyncDisposableStack): Promise<Session> {
     for (const name of await readdir(tmpdir()).catch(() => [])) {
-      if (name.startsWith(PREFIX)) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
+      if (name.startsWith(DIRECTORY_PREFIX)) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
     }
-    const directory = opened.adopt(await mkdtemp(resolve(tmpdir(), PREFIX)), remove)
+    const directory = opened.adopt(await mkdtemp(resolve(tmpdir(), DIRECTORY_PREFIX)), remove)
     opened.use(await lockDirectory(directory, AbortSignal.timeout(LOCK_LIMIT_MS)))
-    // Without this file, nobody takes the session for abandoned while its lock is free.
+    // Without this file, no process considers the session abandoned while its lock is free.
     opened.defer(() => rm(join(directory, SETTINGS_FILE), { force: true }))
     await writeFile(join(directory, SETTINGS_FILE), JSON.stringify(settings))
     return new Session(directory, settings)
@@ -71,11 +74,14 @@ export class Session {
   static async find(directory = process.env[SESSION_VARIABLE]): Promise<Session | undefined> {
     if (!directory) return undefined
     const text = await readFile(join(directory, SETTINGS_FILE), 'utf8').catch(() => '')
-    const { data } = SessionSettings.safeParse(parseJsonObject(text))
+    const { data } = sessionSettingsSchema.safeParse(parseJsonObject(text))
     return data && new Session(directory, data)
   }
 
-  /** The session's mirror, through its forwarder. @throws MirrorError as `MirrorConnection.fetchProfile` */
+  /**
+   * The session's mirror, through its forwarder.
+   * @throws the same errors as `MirrorConnection.fetchProfile`
+   */
   openMirror(): Promise<OpenMirror> {
     return openConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
   }
@@ -84,7 +90,10 @@ export class Session {
     return join(this.directory, SETTINGS_FILE)
   }
 
-  /** For clients that no shim starts. It is older than `settingsFile` until the command writes to it, and is the user's from then on. */
+  /**
+   * For clients that no shim starts. The file is older than `settingsFile` until the command writes to it. From then
+   * on, it counts as the user's.
+   */
   get cliConfigFile(): string {
     return join(this.directory, 'cli.tfrc')
   }
@@ -101,7 +110,10 @@ export class Session {
     return join(this.directory, 'gitconfig')
   }
 
-  /** The rules for a git that skips the shim. They are outside the private directory, because another user's git fails if it cannot read them. */
+  /**
+   * The rules for a git that skips the shim. They are outside the private directory, because another user's git fails
+   * if it cannot read them.
+   */
   get gitHelperFile(): string {
     return this.directory + HELPER_SUFFIX
   }
@@ -138,18 +150,21 @@ export class Session {
 
   /** A result that another process of this session has saved, or undefined. */
   async recall(key: string): Promise<string | undefined> {
-    return (await readFile(this.#noteOf(key), 'utf8').catch(() => '')) || undefined
+    return (await readFile(this.#getResultPath(key), 'utf8').catch(() => '')) || undefined
   }
 
   async remember(key: string, text: string): Promise<void> {
-    await writeFile(this.#noteOf(key), text).catch(() => undefined)
+    await writeFile(this.#getResultPath(key), text).catch(() => undefined)
   }
 
-  /** Of all processes of this session, one at a time runs `work`, until it has succeeded once. @throws what `work` throws */
+  /**
+   * Runs `work` in one process of this session at a time, until it has succeeded once.
+   * @throws any error of `work`
+   */
   async once(key: string, work: () => Promise<string>, signal: AbortSignal): Promise<string> {
     const known = await this.recall(key)
     if (known) return known
-    await using _lock = await lockDirectory(`${this.#noteOf(key)}.lock`, signal)
+    await using _lock = await lockDirectory(`${this.#getResultPath(key)}.lock`, signal)
     const result = (await this.recall(key)) ?? (await work())
     await this.remember(key, result)
     return result
@@ -164,12 +179,12 @@ export class Session {
     return text.split('\n').flatMap((line) => (parseJsonObject(line) as ClientReport | undefined) ?? [])
   }
 
-  #noteOf(key: string): string {
+  #getResultPath(key: string): string {
     return join(this.directory, `note-${encodeURIComponent(key)}`)
   }
 }
 
-/** Containers can share the temporary directory without seeing each other's processes, so only the lock tells. */
+/** Checks the lock, because containers can share the temporary directory without seeing each other's processes. */
 async function removeIfAbandoned(directory: string): Promise<void> {
   const [{ uid }] = await Promise.all([lstat(directory), lstat(join(directory, SETTINGS_FILE))])
   if (uid !== (process.geteuid?.() ?? uid)) return

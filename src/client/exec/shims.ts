@@ -16,8 +16,8 @@ import { NODE_OPTIONS_VARIABLE, type Session } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
 const TERRAGRUNT_HASH = '[A-Za-z0-9_-]'.repeat(27)
-/** Parts of the paths of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
-const DOWNLOADS = [
+/** Path fragments of the download directories of clients, Terragrunt (wherever its cache is) and their library. */
+const DOWNLOAD_DIRECTORIES = [
   '.terraform',
   '.terragrunt-cache',
   '.terragrunt-stack',
@@ -29,9 +29,9 @@ const PROBE_LIMIT_MS = 30_000
 const OWN_GIT_PARAMETERS = `\${terramirror_own:+"GIT_CONFIG_PARAMETERS=$terramirror_own"}`
 
 /**
- * Writes a `terraform`, a `tofu`, a `terragrunt` and a `git` into the session, for those that are installed. A call that downloads nothing
- * becomes the real program, with what the caller would have given it.
- * @returns why shims cannot be used here; undefined if they can
+ * Writes shims for `terraform`, `tofu`, `terragrunt` and `git` into the session, for each that is installed. If a call
+ * downloads nothing, the shim replaces itself with the real program, as the caller would have started it.
+ * @returns why shims cannot be used here, or undefined if they can
  * @throws plain system errors
  */
 export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Promise<string | undefined> {
@@ -97,8 +97,8 @@ function formatClientShim(client: string, session: Session, env: NodeJS.ProcessE
     'case "$terramirror_word $* " in providers*" lock "* | providers*" mirror "*) ;; providers*) terramirror_word= ;; esac',
     'case $terramirror_word in',
     `  ${DOWNLOADING_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
-    // A provisioner may run another `init`, so the shims of clients stay on the PATH. They do so only once, which the absence
-    // of git's shim tells: a version manager that calls this shim back would never end.
+    // A provisioner may run another `init`, so the client shims stay on the PATH. They stay only once, or a version
+    // manager that calls this shim back would loop forever. The absence of the git shim marks the second call.
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
     `    case :$PATH: in *${quote(`:${gitShims}:`)}*) ;; *) terramirror_client= ;; esac`,
     // Under Terragrunt, a provisioner that uses git runs in the directory of a module.
@@ -133,11 +133,14 @@ function formatExecClient({ directory }: Session): string {
   const [, program = ''] = process.argv
   // `env` would take a path with "=" for a variable.
   const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
-  const words = [...node, program, 'exec-client', directory].map(quote).join(' ')
-  return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@"`
+  const command = [...node, program, 'exec-client', directory].map(quote).join(' ')
+  return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${command} "$terramirror_program" "$@"`
 }
 
-/** The function removes the rules for module directories. Pass `$terramirror_unset` and `OWN_GIT_PARAMETERS` to `terramirror_run` afterward. */
+/**
+ * Defines a shell function that removes the rules for module directories. Afterward, pass `$terramirror_unset` and
+ * `OWN_GIT_PARAMETERS` to `terramirror_run`.
+ */
 function defineSuspendRules(session: Session, env: NodeJS.ProcessEnv): string[] {
   return [
     `terramirror_unset= terramirror_own= terramirror_ours=${quote(addGitParameters(listModuleIncludes(session, env), {}))}`,
@@ -150,10 +153,10 @@ function defineSuspendRules(session: Session, env: NodeJS.ProcessEnv): string[] 
   ]
 }
 
-/** The shim alone decides for a download. Hooks and aliases keep the other shims, and the rules for module directories. */
+/** Only the shim routes a download. Hooks and aliases keep the other shims and the rules for module directories. */
 function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
   const { gitSettingsFile, gitShims } = session
-  const words = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
+  const command = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
   return [
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),
@@ -161,7 +164,7 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     'terramirror_git() { PATH=$terramirror_path "$terramirror_program" "$@" </dev/null 2>/dev/null; }',
     // Succeeds if the call may download a module. The user's own repositories are left alone.
     'terramirror_examine() {',
-    // As `parseGitCall`. Only git's own options remain as arguments.
+    // Like `parseGitArguments`. Only git's own options remain as arguments.
     '  for terramirror_word; do',
     '    shift; [ "$terramirror_command" ] && continue',
     '    case $terramirror_is_value$terramirror_word in',
@@ -184,11 +187,11 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     '  esac',
     `  terramirror_data=\${TF_DATA_DIR%/}`,
     '  case $(terramirror_git "$@" rev-parse --absolute-git-dir) in',
-    `    ${DOWNLOADS.map((each) => `*/${each}/*`).join(' | ')} | */"\${terramirror_data##*/}"/modules/*) return 0 ;;`,
+    `    ${DOWNLOAD_DIRECTORIES.map((each) => `*/${each}/*`).join(' | ')} | */"\${terramirror_data##*/}"/modules/*) return 0 ;;`,
     '  esac',
     '  return 1',
     '}',
-    `terramirror_examine "$@" && terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null)`,
+    `terramirror_examine "$@" && terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${command} "$@" </dev/null)`,
     'set -- "PATH=$terramirror_path" "$terramirror_program" "$@"',
     'if [ -n "$terramirror_rules" ]; then',
     `  terramirror_count=\${GIT_CONFIG_COUNT:-0}`,

@@ -15,12 +15,12 @@ export interface Rejection {
 
 interface Outcome {
   readonly hasFailed: boolean
-  /** What verified it, by item. */
+  /** Maps each item to the key or lock file that verified it. */
   readonly prepared: ReadonlyMap<string, string>
   readonly skipped: ReadonlySet<string>
   readonly bypassed: ReadonlySet<string>
   readonly rejections: readonly Rejection[]
-  /** The name of the item, by the text that is printed before the summary. */
+  /** Maps each text that is printed before the summary to the name of its item. */
   readonly explanations: ReadonlyMap<string, string>
 }
 
@@ -58,7 +58,7 @@ function isExplained({ name, message }: Rejection, { explanations, bypassed }: O
   return causes.some(([text, item]) => item === name && text.includes(code))
 }
 
-/** Keys come first, because the client would have printed them, and there may be a lock file for each of many root modules. */
+/** Keys come before lock files, because the client would have printed them, and lock files can be numerous. */
 function describeVerified({ prepared }: Outcome): string[] {
   return [...Map.groupBy(prepared, ([, verifier]) => verifier)]
     .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))

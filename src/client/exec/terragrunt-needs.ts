@@ -23,7 +23,7 @@ export async function reportUnitNeeds(units: readonly TerragruntUnit[], run: Run
   const { registry = NO_HOST, session } = run
   const needs: Need[] = []
   for (const { calls, directory } of units.filter((unit) => unit.calls.length > 0)) {
-    const next = await listLocked(directory, run)
+    const next = await listLockedProviders(directory, run)
     for (const { source, version, place } of calls) {
       const module = findModule({ source: source.replace(NO_HOST, registry), version }, NO_HOST)
       if (module !== undefined) needs.push({ ...module, places: [place], next })
@@ -33,7 +33,7 @@ export async function reportUnitNeeds(units: readonly TerragruntUnit[], run: Run
 }
 
 /** Without its source, a unit never gets to `init`, which would report these. */
-async function listLocked(directory: string, { registry, session, env }: Run): Promise<Need[]> {
+async function listLockedProviders(directory: string, { registry, session, env }: Run): Promise<Need[]> {
   const { path, entries = [] } = await openLockFile(join(directory, LOCK_FILE))
   const client = (registry && clientOfRegistry(registry)) ?? 'tofu'
   const init = parseInitCommand(client, [client, `-chdir=${directory}`, 'init'], env)

@@ -34,8 +34,8 @@ interface Target {
 }
 
 /**
- * Starts a module registry on loopback that passes its requests to the forwarder, and lasts until `opened` is disposed of.
- * Terragrunt ignores `host` blocks, and discovers services only over TLS.
+ * Starts a module registry on loopback that passes requests to the forwarder, until `opened` is disposed of. Terragrunt
+ * needs it because it ignores `host` blocks, and discovers services only over TLS.
  * @returns the variables that make it Terragrunt's default registry
  * @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
@@ -53,19 +53,21 @@ export async function startTerragruntRegistry(
   await once(server.listen(0, ADDRESS), 'listening')
   opened.defer(() => server.close().closeAllConnections())
   return {
-    ...(await withStorageErrors('write to', 'the temporary directory', () => trust(certificate, target, opened))),
+    ...(await withStorageErrors('write to', 'the temporary directory', () =>
+      trustCertificate(certificate, target, opened),
+    )),
     TG_TF_DEFAULT_REGISTRY_HOST: `${ADDRESS}:${(server.address() as AddressInfo).port}`,
     // Not TG_TF_REGISTRY_TOKEN, which Terragrunt sends to other registries too.
     [TOKEN_VARIABLE]: token,
   }
 }
 
-/** Whether this is the address of such a server. A hook that runs another `exec` inherits it. */
+/** Whether `host` is a server of `startTerragruntRegistry`. A hook that runs another `exec` inherits it. */
 export function isTerragruntRegistry(host: string, env: NodeJS.ProcessEnv): boolean {
   return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === true
 }
 
-/** Whether the user has a token for a registry of their own on that address. */
+/** Whether the user has a token for a registry of their own on 127.0.0.1. */
 export function hasOtherLoopbackToken(env: NodeJS.ProcessEnv): boolean {
   return env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === false
 }
@@ -101,8 +103,11 @@ async function findUserToken({ registry, env }: Target): Promise<string | undefi
   return readRegistryTokens(env).get(host) ?? configured ?? env.TG_TF_REGISTRY_TOKEN
 }
 
-/** Adds to the variable that the user has set, because some programs read only one of the two, and hooks inherit them. */
-async function trust(
+/**
+ * Extends `SSL_CERT_FILE` or `SSL_CERT_DIR`, whichever the user has set, because hooks inherit them and some programs
+ * read only one.
+ */
+async function trustCertificate(
   certificate: string,
   { session, env }: Target,
   opened: AsyncDisposableStack,

@@ -14,7 +14,7 @@ const MAX_DIRECTORIES = 20_000
 /** Marks the calls that come from `tfr:///` sources. */
 export const NO_HOST = 'tfr.invalid' as Hostname
 
-/** What the files of a unit or stack say, as far as they can be read without running anything. */
+/** The settings of a unit or stack, as far as they can be read without running anything. */
 export interface TerragruntUnit {
   readonly directory: string
   /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
@@ -23,7 +23,7 @@ export interface TerragruntUnit {
   readonly clients: readonly Client[]
   /** It has a `tfr:///` source. */
   readonly usesDefaultRegistry: boolean
-  /** Those of its `tfr://HOST/` sources. */
+  /** The hosts of its `tfr://HOST/` sources. */
   readonly hosts: readonly string[]
   /** It or an earlier unit passes `TG_TF_DEFAULT_REGISTRY_HOST` to `get_env`. */
   readonly readsDefaultRegistry: boolean

@@ -6,7 +6,7 @@ import { OWN_USER_AGENT } from '../mirror-connection.ts'
 import { findItem, findName, findRequestedVersion, nameOf } from './request-paths.ts'
 import { formatSummary, type Rejection } from './summary.ts'
 
-/** What a client that failed needed of one provider, module or repository. */
+/** A provider, module or repository that a failed client required. */
 export interface Need {
   /** The full address, or `git::https://HOST/PATH`. */
   readonly address: string
@@ -25,7 +25,7 @@ export interface Need {
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
 export interface ClientReport {
-  /** Providers that were offered to the client unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
+  /** Providers that were offered unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
   readonly prepared?: readonly { readonly item: string; readonly verifier: string }[]
   /** Why a provider was left to the client, as `ITEM, because REASON`. Only the reason if all providers were. */
   readonly skipped?: readonly string[]
@@ -45,30 +45,33 @@ export interface ClientReport {
 export class Traffic {
   readonly #mirror: string
   readonly #seesClient: boolean
-  /** What clients have asked the forwarder for, without versions and in lower case. */
+  /** The addresses that clients requested from the forwarder, in lowercase and without versions. */
   readonly #requested = new Set<string>()
-  /** Whether the mirror had to download it, by item. */
+  /** For each item, whether the mirror had to download it. */
   readonly #served = new Map<string, boolean>()
   readonly #used = new Set<string>()
-  /** What verified it first, by item. */
+  /** For each item, the key or lock file that verified it first. */
   readonly #prepared = new Map<string, string>()
   readonly #skipped = new Set<string>()
   readonly #bypassed = new Set<string>()
   /** By message. */
   readonly #rejections = new Map<string, Rejection>()
-  readonly #needs: Need[] = []
+  readonly #requirements: Need[] = []
   /** The versions that clients requested, and that the mirror did not find. */
   readonly #misses: Need[] = []
-  /** The name of the item, by text. */
+  /** Maps each explanation to the name of its item. */
   readonly #explanations = new Map<string, string>()
 
-  /** `mirror` is its name in the summary. `seesClient`: the command is a client, so it cannot bypass the mirror unnoticed. */
+  /**
+   * `mirror` is the name in the summary. `seesClient` means that the command is a client, so it cannot bypass the
+   * mirror unnoticed.
+   */
   constructor(mirror: string, { seesClient = false } = {}) {
     this.#mirror = mirror
     this.#seesClient = seesClient
   }
 
-  /** Notes a request of a client or of git that has reached the forwarder. */
+  /** Records a request from a client or git that has reached the forwarder. */
   expect(path: string): void {
     const name = findName(path)
     if (name !== undefined) this.#requested.add(name)
@@ -88,13 +91,13 @@ export class Traffic {
     this.#rejections.set(rejection.message, { ...rejection, name: findName(path) })
   }
 
-  /** Notes a client's request that got a 404. Terragrunt requests the version of a module without any list, and without `init`. */
+  /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
   miss(path: string): void {
-    const need = findRequestedVersion(path)
-    if (need) this.#misses.push(need)
+    const requirement = findRequestedVersion(path)
+    if (requirement) this.#misses.push(requirement)
   }
 
-  /** Adds a cause of the failure. For that address, it replaces the 404s and the errors of the same code in the summary. */
+  /** Adds a cause of the failure. In the summary, it replaces that address's 404s and errors of the same code. */
   explain(address: string, text: string): void {
     this.#explanations.set(text, nameOf(address))
   }
@@ -117,7 +120,7 @@ export class Traffic {
     bypassed = [],
     needs = [],
   }: ClientReport): void {
-    this.#needs.push(...needs)
+    this.#requirements.push(...needs)
     for (const text of bypassed) this.bypass(text)
     for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
     for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
@@ -140,20 +143,22 @@ export class Traffic {
   }
 
   /**
-   * What may have made the command fail, each once. A client that failed for another reason, such as its backend or a syntax error, has
-   * not requested its providers, or has not got as far as their archives.
+   * The distinct requirements that may have made the command fail. A client that failed for another reason, such as its
+   * backend or a syntax error, has not requested its providers, or not yet their archives.
    */
   listNeeds(): Need[] {
     const missing = new Set([...this.#rejections.values()].flatMap(({ status, name }) => (status === 404 ? name : [])))
-    const reported = this.#needs
+    const reported = this.#requirements
       // The mirror must not learn of a repository that git fetched from its host.
       .filter(({ address }) =>
         isRepositoryName(address)
           ? this.#served.has(`module ${address}`) || missing.has(nameOf(address))
           : this.#requested.has(nameOf(address)),
       )
-      .map((need) =>
-        this.#used.has(`${need.address} ${need.version} ${need.platform}`) ? need : { ...need, hashes: [] },
+      .map((requirement) =>
+        this.#used.has(`${requirement.address} ${requirement.version} ${requirement.platform}`)
+          ? requirement
+          : { ...requirement, hashes: [] },
       )
     return mergeNeeds([...this.#misses, ...reported])
   }
@@ -181,11 +186,11 @@ export class Traffic {
   }
 }
 
-/** Each need once. */
-export function mergeNeeds(needs: readonly Need[]): Need[] {
-  const keyOf = ({ address, version, directory = '', platform = '', hashes = [] }: Need) =>
+/** Merges duplicates. */
+export function mergeNeeds(requirements: readonly Need[]): Need[] {
+  const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: Need) =>
     `${nameOf(address)} ${version} ${directory} ${platform} ${hashes}`
-  return [...Map.groupBy(needs, keyOf).values()].flatMap((same) =>
-    same.slice(-1).map((need) => ({ ...need, next: same.flatMap(({ next = [] }) => next) })),
+  return [...Map.groupBy(requirements, toKey).values()].flatMap((same) =>
+    same.slice(-1).map((requirement) => ({ ...requirement, next: same.flatMap(({ next = [] }) => next) })),
   )
 }

@@ -28,7 +28,8 @@ export async function readUserCliConfiguration(
       const text = await readFile(file, 'utf8')
       readClientSettings(text, client)
       // For an argument such as plugin_cache_dir, the first file wins. For blocks, the last one does.
-      const isSet = (item: Hcl1Item) => 'text' in item.value && merged.some((each) => nameOf(each) === nameOf(item))
+      const isSet = (item: Hcl1Item) =>
+        'text' in item.value && merged.some((each) => getItemName(each) === getItemName(item))
       const items = parseHcl1(text).root.items.filter((item) => !isSet(item))
       merged.push(...items.map((item) => resolvePaths(item, dirname(file))))
     } catch (error) {
@@ -41,8 +42,8 @@ export async function readUserCliConfiguration(
 }
 
 /**
- * The configuration for a client that is not known in advance: that of the likely one, plus the credentials of the other.
- * For a host that both have, the likely client's token comes last, and wins.
+ * For a client that is not known in advance: the likely client's configuration, plus the other's credentials. If both
+ * have a token for a host, the likely client's comes last and wins.
  */
 export async function readSharedCliConfiguration(
   likely: Client,
@@ -52,18 +53,18 @@ export async function readSharedCliConfiguration(
   const own = await readUserCliConfiguration(likely, env, warn)
   const other = await readUserCliConfiguration(likely === 'tofu' ? 'terraform' : 'tofu', env, () => undefined)
   const formatSources = (items: Hcl1Item[]) =>
-    formatHcl1(items.filter((item) => nameOf(item) === 'provider_installation'))
+    formatHcl1(items.filter((item) => getItemName(item) === 'provider_installation'))
   if (formatSources(own) !== formatSources(other))
     warn(
       `terraform and tofu have different provider_installation blocks. A client that is started by its full path gets the block of ${likely}; set TF_CLI_CONFIG_FILE to choose`,
     )
   const isNew = (item: Hcl1Item): boolean => !own.some((each) => isDeepStrictEqual(each, item))
-  return [...other.filter((item) => nameOf(item) === 'credentials' && isNew(item)), ...own]
+  return [...other.filter((item) => getItemName(item) === 'credentials' && isNew(item)), ...own]
 }
 
 /**
- * The tokens in the `credentials` blocks of both clients, by registry. A registry with a `host` block is left out, because
- * its token may be meant for the server that the block names.
+ * The tokens in both clients' `credentials` blocks, by registry. Omits a registry with a `host` block, because its
+ * token may be meant for the server that the block names.
  */
 export async function readConfiguredTokens(env: NodeJS.ProcessEnv): Promise<Map<Hostname, string>> {
   const tokens = new Map<Hostname, string>()
@@ -81,7 +82,7 @@ export async function readConfiguredTokens(env: NodeJS.ProcessEnv): Promise<Map<
   return tokens
 }
 
-/** OpenTofu looks for these files from the directory of the configuration, and the client gets a copy in another one. */
+/** OpenTofu resolves these paths against the configuration's directory, and the client gets a copy elsewhere. */
 function resolvePaths(item: Hcl1Item, directory: string): Hcl1Item {
   const { value } = item
   if (value.kind === 'object')
@@ -93,7 +94,7 @@ function resolvePaths(item: Hcl1Item, directory: string): Hcl1Item {
   return { ...item, value: { ...value, values } }
 }
 
-function nameOf({ keys }: Hcl1Item): string | undefined {
+function getItemName({ keys }: Hcl1Item): string | undefined {
   return keys[0]?.toLowerCase()
 }
 

@@ -5,10 +5,10 @@ import { delimiter, extname, resolve } from 'node:path'
 const EXTENSIONS = ['.com', '.exe', '.bat', '.cmd']
 
 /**
- * Finds a program by `PATH` and `PATHEXT`, and tells how to spawn it. Node.js starts no batch file, so `cmd.exe` does. As in
- * PowerShell, a name without a path is not searched in the current directory.
- * @returns undefined if the program is not found; `args` do not include the program
- * @throws Error like that of a failed `spawn`, with the code `EINVAL`, if an argument for a batch file has a line break
+ * Finds a program by `PATH` and `PATHEXT`, and returns how to spawn it. Node.js cannot start a batch file, so `cmd.exe`
+ * does. As in PowerShell, a bare name is not looked up in the current directory.
+ * @returns undefined if the program is not found. `args` do not include the program.
+ * @throws Error `EINVAL`, like a failed `spawn`, if an argument for a batch file has a line break
  */
 export function resolveWindowsCommand(
   [program = '', ...args]: readonly string[],
@@ -58,8 +58,9 @@ function readVariable(env: NodeJS.ProcessEnv, name: string): string | undefined 
 }
 
 /**
- * Quotes a word so that it survives `cmd.exe`, and then a batch file's `%*`. Between quotes, only `"` and `%` are special. A
- * doubled quote never ends the quoting. `%cd:~,%` expands to nothing, and keeps the `%` before it from naming a variable.
+ * Quotes an argument so that it survives `cmd.exe`, and then a batch file's `%*`. Between quotes, only `"` and `%` are
+ * special. A doubled quote never ends the quoting. `%cd:~,%` expands to nothing, and keeps the `%` before it from
+ * naming a variable.
  */
 function quote(word: string): string {
   if (/^[\w#$*+./:?@\\-]+$/.test(word)) return word

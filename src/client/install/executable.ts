@@ -10,8 +10,8 @@ import { writeSharedFile } from './shared-file.ts'
 import type { SignedArchive } from './signed-release.ts'
 
 /**
- * Puts the program of a verified archive into a directory, and returns its path. A previous copy is replaced in one step, so it
- * keeps working if this fails. Nothing else in a zip is read.
+ * Installs the program from a verified archive, and returns its path. A previous copy is replaced atomically, so it
+ * keeps working if this fails. Other entries of a zip are not read.
  * @throws MirrorError `ARCHIVE_UNSAFE`; CommandError
  */
 export async function installExecutable(
@@ -21,7 +21,7 @@ export async function installExecutable(
   const name = executableName(program.name, platform)
   const path = join(directory, name)
   try {
-    await writeSharedFile(path, program.isZipped ? readEntry(file, name, filename) : readWhole(file), 0o755)
+    await writeSharedFile(path, program.isZipped ? readEntry(file, name, filename) : streamFile(file), 0o755)
     return path
   } catch (cause) {
     if (isMirrorError(cause)) throw cause
@@ -31,7 +31,7 @@ export async function installExecutable(
   }
 }
 
-async function* readWhole(file: string): AsyncGenerator<Uint8Array> {
+async function* streamFile(file: string): AsyncGenerator<Uint8Array> {
   yield* createReadStream(file)
 }
 

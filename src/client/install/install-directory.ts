@@ -29,7 +29,10 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
   }
 }
 
-/** A link is how tfenv, tfswitch and Homebrew choose the version. @throws CommandError if `path` is one, or a directory */
+/**
+ * tfenv, tfswitch and Homebrew select the version with a symbolic link.
+ * @throws CommandError if `path` is a symbolic link or a directory
+ */
 export function assertReplaceable(path: string): void {
   if (attempt(() => statSync(path).isDirectory()))
     throw new CommandError(`${path} is a directory, so the program cannot have that name; choose another --dir`)
@@ -51,7 +54,7 @@ export function findPathProblem(path: string, env: NodeJS.ProcessEnv): string | 
     : `${directory} is not on the PATH${first === undefined ? '' : `, so ${first} runs instead`}`
 }
 
-/** Node.js does not resolve the symbolic link in `argv`. A launcher script hides its own path, unless it sets the variable. */
+/** Node.js does not resolve a symbolic link in `argv`. A launcher script's path is known only from the variable. */
 function findCommandDirectory(env: NodeJS.ProcessEnv): string | undefined {
   const [, script = ''] = process.argv
   const command = env.TERRAMIRROR_COMMAND || (basename(script) === COMMAND ? script : undefined)

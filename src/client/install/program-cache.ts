@@ -14,11 +14,11 @@ import { writeSharedFile } from './shared-file.ts'
 import type { SignedArchive } from './signed-release.ts'
 
 /** Programs may take this part of the cache. */
-const SHARE = 0.1
+const CACHE_FRACTION = 0.1
 /** Ten times the largest real archive. A mirror that is not trusted must not fill the disk. */
 const MAX_ARCHIVE_BYTES = 1_000_000_000
 
-/** The archives of programs on this machine, by digest. Disposing of it removes the least recently used ones beyond its size. */
+/** Program archives on this machine, by digest. Disposal evicts the least recently used ones above the limit. */
 export class ProgramCache implements AsyncDisposable {
   readonly #directory: string
   /** Undefined for a temporary directory. */
@@ -36,7 +36,7 @@ export class ProgramCache implements AsyncDisposable {
       if (!(await isRootInOthersHome())) {
         await mkdir(directory, { recursive: true, mode: 0o700 })
         await access(directory, constants.W_OK)
-        return new ProgramCache(directory, limit * SHARE)
+        return new ProgramCache(directory, limit * CACHE_FRACTION)
       }
     } catch (error) {
       note(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
@@ -61,7 +61,7 @@ export class ProgramCache implements AsyncDisposable {
     await withProgress(progress, async (watch, signal) => {
       const response = await connection.request(path, { signal })
       if (response.statusCode !== 200) throw await connection.readRejection(response)
-      const bytes = verified(watch(response, Number(response.headers['content-length']) || undefined), archive)
+      const bytes = verifyDigest(watch(response, Number(response.headers['content-length']) || undefined), archive)
       await withStorageErrors('write to', this.#directory, () => writeSharedFile(file, bytes, 0o600))
     })
     return { file, isCached: false }
@@ -97,7 +97,7 @@ async function hashFile(file: string): Promise<string> {
 }
 
 /** Passes the bytes on, and throws at their end unless they are the signed ones. */
-async function* verified(bytes: AsyncIterable<Uint8Array>, { filename, digest: expected }: SignedArchive) {
+async function* verifyDigest(bytes: AsyncIterable<Uint8Array>, { filename, digest: expected }: SignedArchive) {
   const hash = createHash('sha256')
   let size = 0
   try {

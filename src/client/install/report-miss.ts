@@ -10,14 +10,18 @@ import type { WantedProgram } from './wanted-programs.ts'
 const LIMIT_MS = 5_000
 
 /**
- * If `error` of `findSignedArchive` means that the mirror lacks a program, puts the range and the platform on its wanted list.
- * The mirror cannot tell them from the requests. Never rejects.
+ * Adds the range and the platform to the mirror's wanted list, if an error of `findSignedProgramArchive` means that the
+ * mirror lacks a program. The mirror cannot infer them from the requests. Never rejects.
  */
-export async function reportMiss(error: unknown, wanted: WantedProgram, connection: MirrorConnection): Promise<void> {
+export async function reportMiss(
+  error: unknown,
+  requested: WantedProgram,
+  connection: MirrorConnection,
+): Promise<void> {
   const isNotCached = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
   if (!isNotCached && !(error instanceof CommandError)) return
-  const version = formatVersionConstraint(wanted.constraint)
+  const version = formatVersionConstraint(requested.constraint)
   const query = new URLSearchParams({ version, platform: PLATFORM })
-  const path = `${EXPLAIN_PATH}${formatProviderAddress(wanted.program.address)}?${query}`
+  const path = `${EXPLAIN_PATH}${formatProviderAddress(requested.program.address)}?${query}`
   await connection.fetch(path, undefined, LIMIT_MS).catch(() => undefined)
 }

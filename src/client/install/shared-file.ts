@@ -4,12 +4,13 @@ import { dirname, join } from 'node:path'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 
 const PARTIAL = /^\.terramirror-[\w-]{36}\.partial$/
-/** Longer than a download may be silent. */
+/** Longer than a download may be idle. */
 const ABANDONED_MS = 3_600_000
 
 /**
- * As `writeAtomically`, for a file that other processes may be writing too. Removes what killed ones left in its directory.
- * Throws plain system errors, and what `content` throws.
+ * Like `writeAtomically`, for a file that other processes may also be writing. Removes the partial files that killed
+ * processes left in its directory.
+ * @throws plain system errors, and any error of `content`
  */
 export async function writeSharedFile(path: string, content: AsyncIterable<Uint8Array>, mode: number): Promise<void> {
   const directory = dirname(path)

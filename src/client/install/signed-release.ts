@@ -44,19 +44,20 @@ export interface SignedArchive {
 }
 
 /**
- * Chooses a version, and verifies its checksums without trusting the mirror. They are always fetched, so that a policy also
- * applies to what this machine has cached.
- * @throws CommandError if no version matches; MirrorError `SIGNATURE_INVALID`, `CHECKSUM*`, and as `MirrorConnection.fetch`
+ * Chooses a version, and verifies its checksums without trusting the mirror. They are always fetched, so that the
+ * policy also applies to locally cached archives.
+ * @throws CommandError if no version matches
+ * @throws MirrorError `SIGNATURE_INVALID`, `CHECKSUM*`, and the errors of `MirrorConnection.fetch`
  */
 export async function findSignedArchive(
-  wanted: WantedProgram,
+  requested: WantedProgram,
   { connection, keys, platform }: { connection: MirrorConnection; keys: SigningKey; platform: Platform },
 ): Promise<SignedArchive> {
-  const { program, constraint } = wanted
+  const { program, constraint } = requested
   const site = RELEASES_PATH + program.site
   const exact = findExactVersion(constraint)
-  const version = exact && satisfies(exact, constraint) ? exact : await choose(wanted, connection, platform)
-  for (const disagreement of listDisagreements(wanted, version)) note(`warning: ${disagreement}`)
+  const version = exact && satisfies(exact, constraint) ? exact : await chooseVersion(requested, connection, platform)
+  for (const conflict of listDisagreements(requested, version)) note(`warning: ${conflict}`)
   const name = `${program.name} ${version}`
   const directory = site + releaseDirectory(program, version)
   const sumsPath = directory + checksumsName(program, version)
@@ -76,8 +77,8 @@ export async function findSignedArchive(
   throw new MirrorError('CHECKSUM_MISSING', message, { filename })
 }
 
-/** The newest match that the mirror has for this platform. If it has none, the newest match, whose download says why. */
-async function choose(
+/** The newest match that the mirror has for this platform. Otherwise the newest match, whose download reports why. */
+async function chooseVersion(
   { program, constraint, text, source }: WantedProgram,
   connection: MirrorConnection,
   platform: Platform,
@@ -89,7 +90,7 @@ async function choose(
   const versions = sortVersions(parseVersionsPage(body.toString()))
   const matching = versions.filter((version) => satisfies(version, constraint)).reverse()
   for (const version of matching.slice(0, MAX_CANDIDATES)) {
-    // A tag may come before its files or their signature, and a sealed mirror lists a version that it has for any platform.
+    // A tag may precede its files or signature, and a sealed mirror lists a version that it has for any platform.
     const files = await connection.fetch(site + releaseDirectory(program, version)).catch((error: unknown) => {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!NOT_OFFERED.includes(error.fields.detail ?? '')) throw error

@@ -73,7 +73,7 @@ export async function findPins(start: string): Promise<Pin[]> {
   return pins
 }
 
-/** What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
+/** Stops at the checkout. Files above it, such as a runner's own `.tool-versions`, belong to the machine. */
 function listDirectories(directory: string): string[] {
   const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
   return [directory, ...(isCheckout || dirname(directory) === directory ? [] : listDirectories(dirname(directory)))]

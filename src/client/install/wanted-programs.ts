@@ -26,23 +26,23 @@ export interface WantedProgram {
   readonly constraint: VersionConstraint
   /** Where it is written, unless it is an argument. */
   readonly source?: string
-  /** The sources that did not decide. */
+  /** The pins with lower precedence. */
   readonly overruled?: readonly Pin[]
   readonly required?: RequiredVersion | undefined
 }
 
 /**
- * Reads the arguments of `install`. A program without a version gets it from `versionFiles` if there are any. Otherwise the
- * first of these decides: a variable, the nearest version file in or above `directory`, `required_version`.
- * Without arguments, all programs in the version files are wanted.
+ * Resolves the arguments of `install`. A program without a version gets it from `versionFiles`, if there are any.
+ * Otherwise the order of precedence is a variable, the nearest version file in or above `directory`, and
+ * `required_version`. Without arguments, it returns all programs in the version files.
  * @throws CommandError
  */
 export async function readWantedPrograms(
-  words: readonly string[],
+  args: readonly string[],
   directory: string,
   versionFiles: readonly string[] = [],
 ): Promise<WantedProgram[]> {
-  const named = joinVersions(words).map(parseWord)
+  const named = joinVersions(args).map(parseProgramArgument)
   const open = named.filter(({ text }) => text === undefined).map(({ program }) => program)
   const searches = versionFiles.length === 0
   const pins = searches && (named.length === 0 || open.length > 0) ? await findPins(directory) : []
@@ -50,22 +50,22 @@ export async function readWantedPrograms(
   const only = candidates.length === 1 ? candidates[0] : undefined
   for (const file of versionFiles) pins.push(...(await readFilePins(file, only)))
   const pinned = Array.from(new Set(pins.map(({ program }) => program)), (program) => ({ program, text: undefined }))
-  const wanted: WantedProgram[] = []
+  const requested: WantedProgram[] = []
   for (const { program, text } of named.length > 0 ? named : pinned) {
-    if (wanted.some((each) => each.program === program))
+    if (requested.some((each) => each.program === program))
       throw wrongUse(`${program.name} is named twice, but a directory has room for one version`)
     const own = pins.filter((pin) => pin.program === program)
     if (text !== undefined) {
-      wanted.push({ ...fromArgument(program, text), overruled: searches ? [] : own })
+      requested.push({ ...fromArgument(program, text), overruled: searches ? [] : own })
       continue
     }
     const [pin, ...overruled] = searches ? [...readVariablePins(program), ...own] : own
     if (pin === undefined && !searches)
       throw wrongUse(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
     const required = searches ? await readRequiredVersion(program, directory) : undefined
-    wanted.push(pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required))
+    requested.push(pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required))
   }
-  if (wanted.length > 0) return wanted
+  if (requested.length > 0) return requested
   const files = '.terraform-version, .opentofu-version, .terragrunt-version, mise.toml, .tool-versions'
   throw wrongUse(
     `name a program, as in "terramirror install terraform"; none is pinned in this directory or above it in the repository (${files})`,
@@ -73,35 +73,35 @@ export async function readWantedPrograms(
 }
 
 /** A warning for each source that does not allow the version that was chosen. */
-export function listDisagreements(wanted: WantedProgram, version: Version): string[] {
-  const { program, source = 'the argument', overruled = [], required } = wanted
+export function listDisagreements(requested: WantedProgram, version: Version): string[] {
+  const { program, source = 'the argument', overruled = [], required } = requested
   const allows = (text: string) => text !== 'latest' && attempt(() => satisfies(version, parseProgramVersion(text)))
-  const claims = overruled
-    .filter(({ text }) => text !== wanted.text && !allows(text))
+  const conflicts = overruled
+    .filter(({ text }) => text !== requested.text && !allows(text))
     .map((pin) => `${pin.source} pins ${program.name} ${pin.text}`)
   // A pre-release of a client counts as its release there.
   if (required?.constraint && !satisfies(coreOf(version).join('.') as Version, required.constraint))
-    claims.push(`${required.source} is "${required.text}"`)
-  const remedy = `make them agree${wanted.source ? ', or choose a file with --version-file' : ''}`
-  return claims.map((claim) => `${claim}, but ${source} comes first and selects ${version}; ${remedy}`)
+    conflicts.push(`${required.source} is "${required.text}"`)
+  const remedy = `make them agree${requested.source ? ', or choose a file with --version-file' : ''}`
+  return conflicts.map((conflict) => `${conflict}, but ${source} comes first and selects ${version}; ${remedy}`)
 }
 
-/** `wanted` prints a program, its version and its platform as separate words. */
-function joinVersions(words: readonly string[]): string[] {
+/** `terramirror wanted` prints a program, its version and its platform as separate words. */
+function joinVersions(args: readonly string[]): string[] {
   const joined: string[] = []
-  for (const word of words) {
-    if (joined.length === 0) joined.push(word)
-    else if (/^(?:v?\d|[<>=!~]|latest$)/.test(word)) joined.push(`${joined.pop()} ${word}`)
-    else if (word !== PLATFORM) joined.push(word)
+  for (const arg of args) {
+    if (joined.length === 0) joined.push(arg)
+    else if (/^(?:v?\d|[<>=!~]|latest$)/.test(arg)) joined.push(`${joined.pop()} ${arg}`)
+    else if (arg !== PLATFORM) joined.push(arg)
   }
   return joined
 }
 
-function parseWord(word: string): { program: Program; text: string | undefined } {
-  const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(word) ?? []
+function parseProgramArgument(arg: string): { program: Program; text: string | undefined } {
+  const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(arg) ?? []
   const program = findProgramNamed(name)
   if (program === undefined) {
-    throw wrongUse(`"${word}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
+    throw wrongUse(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
   }
   return { program, text: text?.trim() }
 }

@@ -3,7 +3,7 @@ import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
 import type { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { type MirrorHashes, rejectionCodeOf } from './mirror-hashes.ts'
 
-/** The origin of an unknown `h1:` hash is searched among these first. */
+/** An unknown `h1:` hash is compared with these platforms first. */
 const COMMON_PLATFORMS = ['linux_amd64', 'darwin_arm64', 'linux_arm64', 'windows_amd64', 'darwin_amd64']
 const UNAVAILABLE = ['PLATFORM_NOT_FOUND', 'ORIGIN_NOT_ALLOWED']
 const CONTRADICTION = 'The provider was replaced at its origin, or the lock file was altered'
@@ -28,7 +28,7 @@ export interface Completion {
   readonly unverified: string[]
 }
 
-/** Finds the hashes that `providers lock` would add to an entry, and checks the recorded hashes against the mirror's. */
+/** Finds the hashes that `providers lock` would add to an entry, and checks the recorded ones against the mirror. */
 export async function completeEntry(
   entry: LockedProvider,
   mirror: MirrorHashes,
@@ -62,8 +62,9 @@ export async function completeEntry(
 }
 
 /**
- * An `h1:` hash does not name its platform, so it is wrong only if it belongs to none. Other platforms are fetched one by one,
- * but without `verifyAll` only while nothing shows that the mirror has the same release as the author of the lock file had.
+ * An `h1:` hash does not name its platform, so it is wrong only if it matches none. Other platforms are fetched one by
+ * one. Without `verifyAll`, that stops once a hash shows that the mirror has the same release as the lock file's author
+ * had.
  */
 async function traceHashes(
   hashes: readonly string[],
@@ -76,28 +77,28 @@ async function traceHashes(
   },
 ): Promise<void> {
   const { entry, mirror, packages, verifyAll, result } = parts
-  const left = new Set(hashes)
+  const unmatched = new Set(hashes)
   let failure: Error | undefined
-  const noteFailure = (error: Error): undefined => {
+  const recordFailure = (error: Error): undefined => {
     if (rejectionCodeOf(error) !== 'PLATFORM_NOT_FOUND') failure ??= error
   }
-  const known = (await mirror.listKnown(entry).catch(noteFailure)) ?? new Map<string, string[]>()
-  for (const hash of [...known.values()].flat()) left.delete(hash)
+  const known = (await mirror.listKnown(entry).catch(recordFailure)) ?? new Map<string, string[]>()
+  for (const hash of [...known.values()].flat()) unmatched.delete(hash)
   const published = new Set([...known.keys(), ...packages.flatMap(({ platforms }) => platforms)])
   const unfetched = [...new Set([...COMMON_PLATFORMS.filter((each) => published.has(each)), ...published])].filter(
     (platform) => !known.get(platform)?.length,
   )
-  const hasMatch = (): boolean => entry.hashes.some((each) => /^(?:zh|h1):/.test(each) && !left.has(each))
+  const hasMatch = (): boolean => entry.hashes.some((each) => /^(?:zh|h1):/.test(each) && !unmatched.has(each))
   for (const [index, platform] of unfetched.entries()) {
-    if (left.size === 0) return
+    if (unmatched.size === 0) return
     if (!verifyAll && hasMatch()) {
-      if (left.size <= unfetched.length - index) result.unverified.push(...left)
+      if (unmatched.size <= unfetched.length - index) result.unverified.push(...unmatched)
       else result.problems.push(`it has more h1: hashes than platforms. ${CONTRADICTION}`)
       return
     }
-    left.delete((await mirror.get(entry, platform).catch(noteFailure))?.h1 ?? '')
+    unmatched.delete((await mirror.get(entry, platform).catch(recordFailure))?.h1 ?? '')
   }
-  const [hash] = left
+  const [hash] = unmatched
   if (hash === undefined) return
   if (failure === undefined) return void result.problems.push(`${hash} matches none of its platforms. ${CONTRADICTION}`)
   result[hasMatch() ? 'warnings' : 'problems'].push(`${hash} cannot be checked: ${failure.message}`)

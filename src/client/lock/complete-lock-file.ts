@@ -11,7 +11,7 @@ import { rewriteLockFile } from '../rewrite-lock-file.ts'
 import { type CompletionOptions, completeEntry } from './complete-entry.ts'
 import type { MirrorHashes } from './mirror-hashes.ts'
 
-/** The clients' header, or an entry. It tells a lock file of another name from a `.tf` file, which may parse as an empty one. */
+/** The header, or an entry. It distinguishes a renamed lock file from a `.tf` file, which may parse as empty. */
 const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m
 const EMPTY = 'locks no providers, so nothing was checked. If the configuration needs any, run "init" to add them'
 

@@ -21,19 +21,19 @@ import {
 import type { MirrorConnection, OpenMirror } from '../mirror-connection.ts'
 import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
 
-const AT_ONCE = 8
+const CONCURRENCY = 8
 /** The mirror may first have to download the archive. */
-const LIMIT_MS = 20 * 60_000
+const TIMEOUT_MS = 20 * 60_000
 
-const VersionDocument = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
+const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
 type Mirror = OpenMirror & Pick<SessionSettings, 'isImplied'>
 type Release = Pick<LockedProvider, 'address' | 'version'>
 
-/** The hashes of providers at a mirror. Each is requested once, however many lock files need it. Methods throw MirrorError. */
+/** Fetches provider hashes from a mirror, once for all lock files. Methods throw MirrorError. */
 export class MirrorHashes implements AsyncDisposable {
   readonly #mirror: Mirror
-  readonly #limit = new ConcurrencyLimit(AT_ONCE)
+  readonly #limit = new ConcurrencyLimit(CONCURRENCY)
   readonly #responses = new Map<string, Promise<Buffer>>()
   readonly #registries = new Set<Hostname>()
   #configuredTokens: Promise<Map<Hostname, string>> | undefined
@@ -45,12 +45,16 @@ export class MirrorHashes implements AsyncDisposable {
 
   /** The verified hashes of a package. The mirror fetches its archive if necessary. */
   get(release: Release, platform: string): Promise<LockHashes> {
-    return this.#fetch(release, `v1/providers/${pathOf(release)}/hashes/${platform}`, LockHashes)
+    return this.#fetch(release, `v1/providers/${formatReleasePath(release)}/hashes/${platform}`, LockHashes)
   }
 
   /** By platform, the `h1:` hashes that the mirror knows without fetching an archive. */
   async listKnown(release: Release): Promise<Map<string, string[]>> {
-    const { archives } = await this.#fetch(release, `providers/${pathOf(release)}.json`, VersionDocument)
+    const { archives } = await this.#fetch(
+      release,
+      `providers/${formatReleasePath(release)}.json`,
+      versionMetadataSchema,
+    )
     const isH1 = (hash: string): boolean => hash.startsWith('h1:')
     return new Map(Object.entries(archives).map(([platform, { hashes }]) => [platform, hashes.filter(isH1)]))
   }
@@ -77,7 +81,7 @@ export class MirrorHashes implements AsyncDisposable {
       await warnIfReplaced(hostname)
     }
     try {
-      return await (await this.#connectFor(hostname)).fetch(path, undefined, LIMIT_MS)
+      return await (await this.#connectFor(hostname)).fetch(path, undefined, TIMEOUT_MS)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
@@ -113,6 +117,6 @@ export function rejectionCodeOf(error: unknown): string | undefined {
   return isMirrorError(error) && error.is('UPSTREAM_STATUS') ? error.fields.detail : undefined
 }
 
-function pathOf({ address: { hostname, namespace, type }, version }: Release): string {
+function formatReleasePath({ address: { hostname, namespace, type }, version }: Release): string {
   return `${hostname}/${encodeURIComponent(namespace)}/${encodeURIComponent(type)}/${version}`
 }

@@ -23,7 +23,7 @@ export function listLoginUrls(): string[] {
   return lines.map((line) => URL.parse(line)?.href ?? '').filter((url) => /^https?:\/\/[^@]+$/.test(url))
 }
 
-/** Replaces what `listLoginUrls` returns. @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */
+/** @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */
 export function writeLoginUrls(urls: readonly string[]): Promise<void> {
   const file = findFile()
   return withStorageErrors('write', file, () =>

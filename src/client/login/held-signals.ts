@@ -1,31 +1,31 @@
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
-let ending: PromiseWithResolvers<void> | undefined
+let pendingExit: PromiseWithResolvers<void> | undefined
 
-/** Until the result is disposed of, postpones a signal that would end this process. A second signal ends it at once. */
+/** Defers a signal that would end this process, until the result is disposed of. A second signal is not deferred. */
 export function holdSignals(): Disposable {
-  let held: NodeJS.Signals | undefined
+  let deferred: NodeJS.Signals | undefined
   const stopListening = (): void => {
-    for (const signal of SIGNALS) process.off(signal, hold)
+    for (const signal of SIGNALS) process.off(signal, defer)
   }
-  const hold = (signal: NodeJS.Signals): void => {
+  const defer = (signal: NodeJS.Signals): void => {
     // Another listener may pass the signal on to Terraform, which must not get it twice.
     if (process.listenerCount(signal) > 1) return
-    held = signal
-    ending = Promise.withResolvers()
+    deferred = signal
+    pendingExit = Promise.withResolvers()
     stopListening()
   }
-  for (const signal of SIGNALS) process.prependListener(signal, hold)
+  for (const signal of SIGNALS) process.prependListener(signal, defer)
   return {
     [Symbol.dispose]() {
       stopListening()
-      if (held !== undefined) process.kill(process.pid, held)
-      ending?.resolve()
+      if (deferred !== undefined) process.kill(process.pid, deferred)
+      pendingExit?.resolve()
     },
   }
 }
 
 /** Keeps a command from starting more work while a signal is postponed. */
 export async function waitIfEnding(): Promise<void> {
-  await ending?.promise
+  await pendingExit?.promise
 }

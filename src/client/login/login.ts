@@ -34,8 +34,8 @@ export interface Login extends StoredLogin {
   readonly file: string
 }
 
-/** What the mirror says about a token that it accepts. */
-type Accepted = Readonly<{ identity: string; rank: number; isStrict: boolean }>
+/** The identity that the mirror matched to a token. */
+type MatchedIdentity = Readonly<{ identity: string; rank: number; isStrict: boolean }>
 
 /**
  * Signs in at the OIDC provider that a mirror names. Only if the mirror accepts a token is the login stored, and
@@ -48,7 +48,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
   const { ports, ...settings } = await reachMirror({ url, ca }, undefined, fetchSettings)
   const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
-  const token = await findAccepted(tokens, { url, ca }, settings, options.tell)
+  const token = await findAcceptedToken(tokens, { url, ca }, settings, options.tell)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
   const replaced = await file.read()
@@ -56,13 +56,13 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   await writeLoginUrls([url.href, ...listOtherLogins(url)])
   // Some providers would revoke the new refresh token together with an old one of the same account.
   if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.tell)
-  return { ...login, user: nameUser(token), file: file.path }
+  return { ...login, user: getUserName(token), file: file.path }
 }
 
 /**
- * Deletes a login and revokes its refresh token. If its mirror was the default, that of the previous login takes over.
- * Returns false if there was no login.
- * @throws as `LoginFile`
+ * Deletes a login and revokes its refresh token. If its mirror was the default, the mirror of the previous login takes
+ * over. Returns false if there was no login.
+ * @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
 export async function logOut(url: URL, warn: (text: string) => void): Promise<boolean> {
   const file = new LoginFile(url)
@@ -91,16 +91,16 @@ async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void
     return warn(`the refresh token was deleted here, but not revoked at ${(error as Error).message}`)
   }
   for (const other of listOtherLogins(url)) {
-    const kept = await new LoginFile(new URL(other)).read()
-    if (kept?.clientId !== login.clientId || !isSameAccount(kept, login)) continue
+    const otherLogin = await new LoginFile(new URL(other)).read()
+    if (otherLogin?.clientId !== login.clientId || !isSameAccount(otherLogin, login)) continue
     warn(
       `The provider may also end your login to ${other}, which uses the same client. If so, run: terramirror login ${other}`,
     )
   }
 }
 
-/** The token that matches the mirror's earliest identity. A provider may put a claim such as `groups` into only one of them. */
-async function findAccepted(
+/** The token that matches the mirror's earliest identity. A claim such as `groups` may be in only one token. */
+async function findAcceptedToken(
   tokens: readonly Token[],
   mirror: MirrorEndpoint,
   { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
@@ -109,7 +109,7 @@ async function findAccepted(
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
-  let best: (Accepted & { token: Token }) | undefined
+  let best: (MatchedIdentity & { token: Token }) | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
       const accepted = await fetchIdentity(token, mirror)
@@ -133,7 +133,7 @@ async function findAccepted(
 }
 
 /** @throws the rejection of one token, if that might have matched an earlier identity than the accepted token */
-function checkRejection(rejection: Error, { rank, isStrict }: Accepted, warn: (text: string) => void): void {
+function checkRejection(rejection: Error, { rank, isStrict }: MatchedIdentity, warn: (text: string) => void): void {
   if (findPossibleRank(rejection) >= rank) return
   const { cause } = rejection
   if (isStrict || (isMirrorError(cause) && cause.is('UPSTREAM_STATUS') && cause.fields.upstreamStatus === 401))
@@ -149,8 +149,8 @@ function findPossibleRank({ message, cause }: Error): number {
 }
 
 /** @throws if the mirror does not accept the token */
-async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<Accepted> {
-  const user = nameUser(token)
+async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<MatchedIdentity> {
+  const user = getUserName(token)
   return await reachMirror(
     { ...mirror, getToken: async () => token.token },
     `the login of ${user}`,
@@ -175,7 +175,7 @@ function explainRejection({ token }: Token, issuer: string): string {
   return "\nYou are in too many groups for the provider to list them. The mirror's operator can use app roles instead."
 }
 
-function nameUser({ token }: Token): string {
+function getUserName({ token }: Token): string {
   const { email, preferred_username, sub } = readJwtClaims(token)
   return String(email ?? preferred_username ?? sub)
 }

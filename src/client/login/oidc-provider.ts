@@ -25,7 +25,7 @@ type Client = Omit<StoredLogin, keyof Token | 'refreshToken'>
 
 /** What a provider has issued. */
 export interface Grant {
-  /** The JWTs that are meant for the mirror, valid or not, the access token first. Many access tokens are opaque, or for another API. */
+  /** The JWTs for the mirror, valid or not, access token first. Many access tokens are opaque or for another API. */
   readonly tokens: readonly Token[]
   readonly refreshToken: string | undefined
 }
@@ -62,7 +62,7 @@ export class OidcProvider {
       authentication,
       options,
     )
-    return new OidcProvider(client, await explained(client, discovering))
+    return new OidcProvider(client, await withCommandErrors(client, discovering))
   }
 
   /** The authorization code flow with PKCE. `visit` sends the user to a URL, and may be called twice. */
@@ -87,7 +87,7 @@ export class OidcProvider {
       const received = await redirect.receive(checks.expectedState)
       return await oidc.authorizationCodeGrant(this.#config, received, checks, this.#resource)
     }
-    // PKCE makes a nonce unnecessary, and a provider that does not return it would fail the check. Glewlwyd requires one.
+    // PKCE makes a nonce unnecessary, and a provider that omits it would fail the check. Glewlwyd requires one.
     const signingIn = signIn().catch((error: unknown) => {
       const needsNonce = error instanceof oidc.AuthorizationResponseError && /nonce/i.test(`${error.error_description}`)
       return needsNonce ? signIn(oidc.randomNonce()) : Promise.reject(error)
@@ -102,7 +102,7 @@ export class OidcProvider {
     // RFC 8628 has no PKCE, but Keycloak requires it here from a client that must use it in the browser.
     const verifier = metadata.supportsPKCE() ? oidc.randomPKCECodeVerifier() : undefined
     const request = { ...this.#client.parameters, ...this.#scope, ...(verifier && (await createChallenge(verifier))) }
-    const device = await explained(this.#client, oidc.initiateDeviceAuthorization(this.#config, request))
+    const device = await withCommandErrors(this.#client, oidc.initiateDeviceAuthorization(this.#config, request))
     const proof = { ...this.#resource, ...(verifier && { code_verifier: verifier }) }
     const signal = AbortSignal.timeout(device.expires_in * 1000)
     // Each call begins with the provider's polling interval.
@@ -131,7 +131,7 @@ export class OidcProvider {
   async revoke(refreshToken: string): Promise<boolean> {
     if (!this.#config.serverMetadata().revocation_endpoint) return false
     const hint = { token_type_hint: 'refresh_token' }
-    await explained(this.#client, oidc.tokenRevocation(this.#config, refreshToken, hint))
+    await withCommandErrors(this.#client, oidc.tokenRevocation(this.#config, refreshToken, hint))
     return true
   }
 
@@ -149,7 +149,7 @@ export class OidcProvider {
   }
 
   async #readGrant(request: Promise<oidc.TokenEndpointResponse>): Promise<Grant> {
-    const response = await explained(this.#client, request)
+    const response = await withCommandErrors(this.#client, request)
     const now = Date.now()
     const tokens = (['access_token', 'id_token'] as const).flatMap((kind) => {
       const token = response[kind] ?? ''
@@ -188,7 +188,7 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
   }
 }
 
-function explained<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
+function withCommandErrors<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
     throw new CommandError(`${issuer}: ${describeFailure(error)}`, { cause: error })
   })

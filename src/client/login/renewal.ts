@@ -19,7 +19,7 @@ export function keepRenewed(mirror: URL, stored: StoredLogin): GetToken {
   return (rejected) => getToken(rejected).finally(waitIfEnding)
 }
 
-/** A provider that rotates refresh tokens ends the whole login if one is used twice, so one process renews at a time. */
+/** One process renews at a time. A provider that rotates refresh tokens ends the login if one is used twice. */
 async function renew(file: LoginFile, first: StoredLogin, rejected: string | undefined): Promise<StoredLogin> {
   await using _lock = await file.lock()
   const login = await file.read()
@@ -27,18 +27,19 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   if (!isSameAccount(first, login)) throw new Error('you logged in with another account while this command was running')
   if (Date.now() < login.renewAt && login.token !== rejected) return login
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
-  // A full disk shows before the refresh token is used up. If the provider hangs, other commands do not queue up to try it.
+  // This write detects a full disk before the refresh token is used up. It also keeps other commands from queuing up if
+  // the provider hangs.
   await file.write({ ...login, renewAt: Math.min(Date.now() + RENEW_AGAIN_MS, login.expiresAt) })
   // Loaded here because most commands find a valid token, and should start fast.
   const { OidcProvider } = await import('./oidc-provider.ts')
   const provider = await OidcProvider.discover(login)
-  // The request uses up the refresh token, so Ctrl-C may not keep its successor from being stored.
+  // The request uses up the refresh token, so the new one must be stored even after Ctrl-C.
   using _signals = holdSignals()
   const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)
   const token = tokens.find((each) =>
     login.kind ? each.kind === login.kind : [readJwtClaims(each.token).aud].flat().includes(login.audience),
   )
-  // Without a token too, because the old refresh token may be used up.
+  // Stored even without a new token, because the old refresh token may be used up.
   const renewed = { ...login, ...(token ?? { renewAt: login.expiresAt }), refreshToken }
   await file.write(renewed)
   if (token !== undefined) return renewed

@@ -15,32 +15,32 @@ import { findConfigDirectory } from '../user-directories.ts'
 const LOCK_LIMIT_MS = 60_000
 
 /** Times are milliseconds since 1970 on this machine's clock, which may differ from the provider's. */
-const Token = z.object({
+const loginTokenSchema = z.object({
   token: z.string(),
   renewAt: z.number(),
   expiresAt: z.number(),
   /** Which of the provider's tokens this is. Older releases did not store it, and took the first with the audience. */
   kind: z.enum(['access_token', 'id_token']).optional(),
 })
-export type Token = z.infer<typeof Token>
+export type Token = z.infer<typeof loginTokenSchema>
 
-const StoredLogin = z.object({
+const storedLoginSchema = z.object({
   // Older releases stored no scopes and parameters.
   ...LoginSettings.omit({ ports: true }).partial({ scopes: true, parameters: true }).shape,
-  ...Token.shape,
+  ...loginTokenSchema.shape,
   /** The identity that the mirror found at the sign-in. Older releases did not store it. */
   identity: z.string().optional(),
   refreshToken: z.string().optional(),
   /** The mirror's private CA certificates, as PEM. */
   ca: z.array(z.string()).optional(),
 })
-export type StoredLogin = z.infer<typeof StoredLogin>
+export type StoredLogin = z.infer<typeof storedLoginSchema>
 
 export function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
   return a.issuer === b.issuer && readJwtClaims(a.token).sub === readJwtClaims(b.token).sub
 }
 
-/** The file with this user's login for one mirror. Its methods throw MirrorError `STORAGE_FAILED` and `STORAGE_FULL`. */
+/** This user's login for one mirror. Methods throw MirrorError `STORAGE_FAILED` and `STORAGE_FULL`. */
 export class LoginFile {
   readonly path: string
   readonly #directory: string
@@ -60,10 +60,12 @@ export class LoginFile {
       .length
   }
 
-  /** Undefined if there is no login, or if the file is damaged or unreadable, as the home of a container's user may be. */
+  /**
+   * Undefined if there is no login, or the file is damaged or unreadable. A container user's home may be unreadable.
+   */
   async read(): Promise<StoredLogin | undefined> {
     const load = async (path: string) => parseJsonObject(await readFile(path, 'utf8').catch(() => ''))
-    return StoredLogin.safeParse({ ...(await load(this.#detailsPath)), ...(await load(this.path)) }).data
+    return storedLoginSchema.safeParse({ ...(await load(this.#detailsPath)), ...(await load(this.path)) }).data
   }
 
   /** Also true for a file that `read` cannot use. */
@@ -75,7 +77,7 @@ export class LoginFile {
   lock(): Promise<AsyncDisposable> {
     const signal = AbortSignal.timeout(LOCK_LIMIT_MS)
     return withStorageErrors('lock', this.#directory, async () => {
-      await createPrivately(this.#directory)
+      await createOwnerOnlyDirectory(this.#directory)
       return await lockDirectory(this.#directory, signal)
     })
   }
@@ -101,10 +103,10 @@ export async function writePrivately(path: string, text: string): Promise<void> 
   await inheritOwner(path)
 }
 
-/** As `writePrivately`, for a directory and its missing parents. */
-async function createPrivately(directory: string): Promise<void> {
+/** Like `writeOwnerOnlyFile`, for a directory and its missing parents. */
+async function createOwnerOnlyDirectory(directory: string): Promise<void> {
   if (existsSync(directory) || directory === dirname(directory)) return
-  await createPrivately(dirname(directory))
+  await createOwnerOnlyDirectory(dirname(directory))
   await mkdir(directory, { recursive: true, mode: 0o700 })
   await inheritOwner(directory)
 }

@@ -8,7 +8,7 @@ import { crc32, createInflateRaw } from 'node:zlib'
 const CHUNK_BYTES = 1024 * 1024
 const LOCAL_HEADER = Buffer.from('PK\x03\x04', 'latin1')
 const LOCAL_HEADER_BYTES = 30
-/** What may stand between two entries: a data descriptor of Zip64, with its signature. */
+/** The largest gap between two entries: a Zip64 data descriptor with its signature. */
 const MAX_DESCRIPTOR_BYTES = 24
 /** Providers have a handful of files. */
 const MAX_ENTRIES_AHEAD = 1_000
@@ -56,7 +56,7 @@ export class ArrivingZip implements AsyncDisposable {
   /** Writes the zip, and inflates as much as its local headers allow. Resolves to its SHA-256. */
   async receive(source: AsyncIterable<Buffer>): Promise<string> {
     const failed = new AbortController()
-    // Whatever fails here is tried again by `extract`, with what the table of contents says.
+    // After a failure here, `extract` tries again with the values from the table of contents.
     const inflating = this.#extractAhead(AbortSignal.any([failed.signal, this.#signal])).catch(() => undefined)
     const digest = createHash('sha256')
     try {

@@ -8,7 +8,7 @@ const CHUNK_BYTES = 1024 * 1024
 const OVERLAP_BYTES = 128
 
 /**
- * Whether a file is Terraform or OpenTofu itself, which neither its name nor its output can tell. The file is not run.
+ * Reads the Go build information, because neither a file's name nor its output is proof. The file is not run.
  * @throws plain system errors
  */
 export async function isClientBinary(path: string): Promise<boolean> {

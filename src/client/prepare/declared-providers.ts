@@ -18,7 +18,7 @@ export interface DeclaredProviders {
   readonly mayBeMore: boolean
 }
 
-/** The providers that a root module and its local modules need. Files that cannot be read are left to the client to report. */
+/** The providers that a root module and its local modules require. The client reports unreadable files. */
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
   const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
   await readRootModule({ tree: openSourceTree(directory), path: '' }, reading)

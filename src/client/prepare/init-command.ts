@@ -11,7 +11,7 @@ export interface InitCommand {
   readonly directory: string
   /** `.terraform`, or what `TF_DATA_DIR` names. Absolute. */
   readonly dataDirectory: string
-  /** True if `TF_DATA_DIR` starts with `..` and `PWD` has a symbolic link. Clients then resolve it in two different ways. */
+  /** True if `TF_DATA_DIR` starts with `..` and `PWD` has a symbolic link. Clients then resolve it in two ways. */
   readonly isDataDirectoryAmbiguous: boolean
   readonly installsProviders: boolean
   /** The source of `-from-module`. */
@@ -26,7 +26,7 @@ export interface InitCommand {
 }
 
 /** Options that have no effect on where providers come from. */
-const ORDINARY = new Set(
+const SAFE_OPTIONS = new Set(
   'backend backend-config compact-warnings consolidate-errors consolidate-warnings force-copy get ignore-remote-version input json lock lock-timeout lockfile migrate-state no-color reconfigure test-directory upgrade var var-file'.split(
     ' ',
   ),
@@ -35,16 +35,16 @@ const ORDINARY = new Set(
 /** Undefined for any other command. Options in `TF_CLI_ARGS` and `TF_CLI_ARGS_init` count too. */
 export function parseInitCommand(
   client: Client,
-  words: readonly string[],
+  argv: readonly string[],
   env: NodeJS.ProcessEnv,
 ): InitCommand | undefined {
-  const args = words.slice(1)
+  const args = argv.slice(1)
   const chdir = /^-chdir=(.+)/.exec(args[0] ?? '')?.[1]
   const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)
   if (subcommand !== 'init' && subcommand !== 'get') return undefined
   const fromVariables = `${env.TF_CLI_ARGS_init ?? ''} ${env.TF_CLI_ARGS ?? ''}`.replaceAll(/["']/g, '').split(/\s+/)
-  const pairs = [...fromVariables, ...given].flatMap((word, index, all): [string, string][] => {
-    const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(word) ?? []
+  const pairs = [...fromVariables, ...given].flatMap((arg, index, all): [string, string][] => {
+    const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(arg) ?? []
     if (name === undefined) return []
     return [[name, value ?? (/^(?:lockfile|from-module|var-file)$/.test(name) ? (all[index + 1] ?? '') : 'true')]]
   })
@@ -53,7 +53,7 @@ export function parseInitCommand(
   const data = normalize(env.TF_DATA_DIR || '.terraform')
   const shellDirectory = resolve(env.PWD ?? '.')
   return {
-    words,
+    words: argv,
     client,
     directory,
     dataDirectory: resolve(directory, data),
@@ -64,7 +64,7 @@ export function parseInitCommand(
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isJson: options.has('json'),
     variableFiles: pairs.flatMap(([name, value]) => (name === 'var-file' ? [value] : [])),
-    isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),
+    isOrdinary: [...options.keys()].every((name) => SAFE_OPTIONS.has(name)),
   }
 }
 

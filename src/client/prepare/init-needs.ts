@@ -30,20 +30,20 @@ import { PLATFORM } from './prepare-provider.ts'
 import { ProviderSources } from './provider-sources.ts'
 
 const READ_LIMIT_MS = 2_000
-const MAX_NAMED_PLACES = 3
+const MAX_LOCATIONS = 3
 
-interface NeedParts {
+interface RequirementParts {
   /** Its `TF_CLI_CONFIG_FILE` names the redirected configuration. */
   readonly env: NodeJS.ProcessEnv
   readonly session: Pick<Session, 'recall' | 'settings'>
 }
 
 /**
- * What an `init` that has just failed needed: the providers of the root and of all installed modules, and the
+ * The requirements of an `init` that has just failed: the providers of the root and of all installed modules, and the
  * modules that it still had to choose.
- * @throws the reason of the signal, or a timeout
+ * @throws the abort reason, or a timeout
  */
-export async function readInitNeeds(init: InitCommand, parts: NeedParts, signal: AbortSignal): Promise<Need[]> {
+export async function readInitNeeds(init: InitCommand, parts: RequirementParts, signal: AbortSignal): Promise<Need[]> {
   const { client, directory, dataDirectory } = init
   const { env, session } = parts
   const registry = DEFAULT_REGISTRIES[client]
@@ -68,14 +68,17 @@ export async function readInitNeeds(init: InitCommand, parts: NeedParts, signal:
     }
     // An outdated `modules.json` may name what is gone.
     const isInstalled = recorded !== undefined && !init.isUpgrade && existsSync(resolve(directory, recorded))
-    if (module !== undefined && !isInstalled) modules.push({ ...module, ...placesOf([call]) })
+    if (module !== undefined && !isInstalled) modules.push({ ...module, ...formatLocations([call]) })
   }
   // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
   const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
   const providers = (init.installsProviders ? listProviders(reading.needs) : []).filter(
-    (need) => need.hashes?.length || !present.some((each) => fulfills(each, need)),
+    (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
   )
-  const locate = (need: Need): Need => ({ ...need, places: need.places?.map((place) => join(directory, place)) ?? [] })
+  const locate = (requirement: Need): Need => ({
+    ...requirement,
+    places: requirement.places?.map((place) => join(directory, place)) ?? [],
+  })
   const required = reading.needs.providers.map(({ source }) => formatProviderAddress(source))
   // A client ignores what the other client has locked.
   const own = providers.filter(
@@ -83,20 +86,20 @@ export async function readInitNeeds(init: InitCommand, parts: NeedParts, signal:
       required.includes(address) || (clientOfRegistry(parseFullAddress(address).address.hostname) ?? client) === client,
   )
   const next = modules.length === 0 ? [] : await keepMirrored(own.map(locate), init, parts)
-  return [...modules.map((need) => ({ ...need, next })), ...providers].map(locate)
+  return [...modules.map((requirement) => ({ ...requirement, next })), ...providers].map(locate)
 }
 
-/** Of providers that a client has not requested yet, those that it can get only from the mirror. */
+/** Filters providers that a client has not requested yet down to those that it can get only from the mirror. */
 export async function keepMirrored(
   providers: readonly Need[],
   init: InitCommand,
-  { env, session }: NeedParts,
+  { env, session }: RequirementParts,
 ): Promise<Need[]> {
   const text = await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8').catch(() => '')
   const sources = new ProviderSources(init, text, session.settings)
-  return providers.flatMap((need) => {
-    const { kind, address } = parseFullAddress(need.address)
-    return kind === 'provider' && sources.needsMirror(address, env) ? { ...need, hashes: [] } : []
+  return providers.flatMap((requirement) => {
+    const { kind, address } = parseFullAddress(requirement.address)
+    return kind === 'provider' && sources.needsMirror(address, env) ? { ...requirement, hashes: [] } : []
   })
 }
 
@@ -126,10 +129,10 @@ function isInstalledFor(call: RemoteCall, { Source, Version = '' }: InstalledMod
   return call.version === undefined || (!!version && satisfies(version, parseModuleVersionConstraint(call.version)))
 }
 
-function fulfills({ source, version: text, platform }: InstalledProvider, need: Need): boolean {
+function fulfills({ source, version: text, platform }: InstalledProvider, requirement: Need): boolean {
   const version = parseVersion(text)
-  if (source !== need.address || platform !== PLATFORM || version === undefined) return false
-  return need.version === '' || satisfies(version, parseVersionConstraint(need.version))
+  if (source !== requirement.address || platform !== PLATFORM || version === undefined) return false
+  return requirement.version === '' || satisfies(version, parseVersionConstraint(requirement.version))
 }
 
 /** With `-upgrade`, the reader keeps the lock file out of `locked`. */
@@ -142,23 +145,23 @@ function listProviders({ providers, locked }: Needs): Need[] {
     const text = [...new Set(limiting.map(({ constraint }) => constraint))].join(', ')
     const constraint = attempt(() => parseVersionConstraint(text))
     // OpenTofu keeps the versions that Terraform locked for HashiCorp's providers, but not their hashes.
-    const twin = entries.get(
+    const terraformEntry = entries.get(
       address.replace(`${DEFAULT_REGISTRIES.tofu}/hashicorp/`, `${DEFAULT_REGISTRIES.terraform}/hashicorp/`),
     )
-    const entry = entries.get(address) ?? (twin && { ...twin, hashes: [] })
-    const need = { address, platform: PLATFORM }
+    const entry = entries.get(address) ?? (terraformEntry && { ...terraformEntry, hashes: [] })
+    const requirement = { address, platform: PLATFORM }
     if (entry === undefined) {
       const version = constraint === undefined ? '' : formatVersionConstraint(constraint)
-      return { ...need, version, ...placesOf(limiting.length > 0 ? limiting : uses) }
+      return { ...requirement, version, ...formatLocations(limiting.length > 0 ? limiting : uses) }
     }
     // The client itself explains a lock file that is outdated.
     if (constraint !== undefined && !satisfies(entry.version, constraint)) return []
     // A `zh:` hash comes with those of all other platforms.
     const hashes = entry.hashes.some((hash) => hash.startsWith('zh:')) ? [] : entry.hashes
-    return { ...need, version: entry.version, hashes, ...placesOf([entry]) }
+    return { ...requirement, version: entry.version, hashes, ...formatLocations([entry]) }
   })
 }
 
-function placesOf(all: readonly Place[]): Pick<Need, 'places'> {
-  return { places: [...new Set(all.map(({ file, line }) => `${file}:${line}`))].slice(0, MAX_NAMED_PLACES) }
+function formatLocations(all: readonly Place[]): Pick<Need, 'places'> {
+  return { places: [...new Set(all.map(({ file, line }) => `${file}:${line}`))].slice(0, MAX_LOCATIONS) }
 }

@@ -14,20 +14,20 @@ import type { InitCommand } from './init-command.ts'
 import { listInstalledProviders } from './installed-providers.ts'
 import { openLockFile } from './lock-entries.ts'
 
-/** Such as that of a pull request, which `warm` does not fetch. */
+/** Refs that `warm` does not fetch, such as those of pull requests. */
 const UNLISTED_REF = /^refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/\d/
 
-const ModuleManifest = z.object({
+const moduleManifestSchema = z.object({
   Modules: z.array(
     z.object({ Key: z.string(), Source: z.string(), Dir: z.string().optional(), Version: z.string().optional() }),
   ),
 })
 /** Only a registry module has a version. */
-export type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
+export type InstalledModule = z.infer<typeof moduleManifestSchema>['Modules'][number]
 
 /**
- * What a successful `init` relies on and the mirror serves, as lines for `warm --from-file`. The client requests nothing
- * that was installed before, or that is in its plugin cache.
+ * The items that a successful `init` relies on and the mirror serves, as lines for `warm --from-file`. The client does
+ * not request items that were already installed, or that are in its plugin cache.
  */
 export async function listInstalledItems(
   { directory, dataDirectory }: InitCommand,
@@ -53,5 +53,5 @@ export async function listInstalledItems(
 
 export async function listInstalledModules(dataDirectory: string): Promise<InstalledModule[]> {
   const text = await readFile(join(dataDirectory, 'modules', 'modules.json'), 'utf8').catch(() => '')
-  return ModuleManifest.safeParse(parseJsonObject(text)).data?.Modules ?? []
+  return moduleManifestSchema.safeParse(parseJsonObject(text)).data?.Modules ?? []
 }

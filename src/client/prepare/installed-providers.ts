@@ -20,7 +20,7 @@ import { dirname, join, relative, sep } from 'node:path'
 import { errnoOf, unlessMissing } from '../../base/files/storage-error.ts'
 import type { Manifest } from './provider-store.ts'
 
-const STAGING = 'terramirror-'
+const STAGING_PREFIX = 'terramirror-'
 /** Earlier releases gave their read-only files this date. */
 const FORMER_TIME_MS = Date.UTC(2000, 0)
 
@@ -51,8 +51,8 @@ export async function listInstalledProviders(dataDirectory: string): Promise<Ins
 }
 
 /**
- * Whether the client can keep this provider: each file has its size, and its owner can still write and run it. A `chmod` in
- * another root module also reaches files that are hard links.
+ * Whether each file has the right size, and its owner can still write and run it. A `chmod` in another root module also
+ * affects hard-linked files.
  */
 export async function isUsable({ path }: InstalledProvider, { files }: Manifest): Promise<boolean> {
   const bits = process.platform === 'win32' ? 0 : 0o300
@@ -63,7 +63,6 @@ export async function isUsable({ path }: InstalledProvider, { files }: Manifest)
   return true
 }
 
-/** Whether the program of a provider is executable. */
 export async function canStart({ path }: InstalledProvider): Promise<boolean> {
   const program = (await readdir(path).catch(() => [])).find((name) => name.startsWith('terraform-provider-'))
   return await access(join(path, program ?? 'none'), constants.X_OK).then(
@@ -73,8 +72,8 @@ export async function canStart({ path }: InstalledProvider): Promise<boolean> {
 }
 
 /**
- * Replaces hard links with writable copies. Clients reinstall by overwriting, which would reach every root module that has
- * the same file, and fail while one of them runs it.
+ * Gives a provider its own writable files. Clients reinstall by overwriting, which would affect every root module that
+ * shares a file, and fail while one of them runs it.
  */
 export async function unshare({ path }: InstalledProvider): Promise<void> {
   // A link leads to a plugin cache or a filesystem mirror of the user's.
@@ -90,19 +89,19 @@ export async function unshare({ path }: InstalledProvider): Promise<void> {
   }
 }
 
-/** Creates an empty filesystem mirror in `.terraform`, on the same file system as the place where its contents end up. */
+/** Creates an empty filesystem mirror in `.terraform`, so that it is on the same file system as its destination. */
 export async function createStaging(dataDirectory: string): Promise<string> {
   await mkdir(dataDirectory, { recursive: true })
-  return await mkdtemp(join(dataDirectory, `${STAGING}${process.pid}-`))
+  return await mkdtemp(join(dataDirectory, `${STAGING_PREFIX}${process.pid}-`))
 }
 
 /**
- * Clients install from a filesystem mirror by a symbolic link. This puts each staged directory in the place of its link,
- * so that `.terraform` stands on its own, and removes the rest. It also finishes what a killed process left.
+ * Clients install from a filesystem mirror with a symbolic link. This replaces each link with its staged directory, so
+ * that `.terraform` is self-contained, and removes the rest. It also finishes the work of a killed process.
  */
 export async function settleStaging(dataDirectory: string): Promise<void> {
   const names = (await unlessMissing(readdir(dataDirectory), [])).filter((name) => {
-    const pid = name.startsWith(STAGING) ? Number.parseInt(name.slice(STAGING.length), 10) : 0
+    const pid = name.startsWith(STAGING_PREFIX) ? Number.parseInt(name.slice(STAGING_PREFIX.length), 10) : 0
     return pid === process.pid || (pid > 0 && !isRunning(pid))
   })
   if (names.length === 0) return

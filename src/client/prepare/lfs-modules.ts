@@ -36,20 +36,20 @@ interface Pointer {
   readonly digest: string
 }
 
-interface Fetching {
+interface FetchOptions {
   /** What the client would get without `exec`. */
   readonly env: NodeJS.ProcessEnv
   readonly signal: AbortSignal
 }
 
 /**
- * The mirror's archive of a registry module has pointers where the user's git would check out Git LFS files. This has the
- * client download the module from its origin, and takes from there only the files whose SHA-256 the pointers state.
- * @returns the sources that got their files
+ * The mirror's archive of a registry module has pointers where the user's git would check out Git LFS files. This makes
+ * the client download the module from its origin, and takes only the files whose SHA-256 matches a pointer.
+ * @returns the sources whose files were restored
  */
 export async function restoreLfsFiles(
   init: InitCommand,
-  { session, warn, ...fetching }: Fetching & { readonly session: Session; readonly warn: (text: string) => void },
+  { session, warn, ...fetching }: FetchOptions & { readonly session: Session; readonly warn: (text: string) => void },
 ): Promise<string[]> {
   const restored: string[] = []
   for (const each of await listPackages(init, session)) {
@@ -95,8 +95,8 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
     if (existsSync(join(directory, '.git'))) return []
     for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
       const file = join(entry.parentPath, entry.name)
-      const isOfOther = file.startsWith(dataDirectory + sep) && !directory.startsWith(dataDirectory + sep)
-      if (entry.isFile() && !isOfOther) files.push({ directory, file })
+      const isInOtherPackage = file.startsWith(dataDirectory + sep) && !directory.startsWith(dataDirectory + sep)
+      if (entry.isFile() && !isInOtherPackage) files.push({ directory, file })
     }
   }
   // Clients leave out hidden files when they copy a package, for `-from-module` or for a second call.
@@ -116,7 +116,7 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
 async function downloadPackage(
   { source, version }: Package,
   { words: [program = ''], dataDirectory }: InitCommand,
-  { env, signal }: Fetching,
+  { env, signal }: FetchOptions,
 ): Promise<string> {
   const root = await createStaging(dataDirectory)
   // The client fails at the missing subdirectory, before it downloads the modules that this one calls.

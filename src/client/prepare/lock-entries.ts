@@ -56,11 +56,11 @@ export async function openLockFile(path: string): Promise<LockFile> {
 }
 
 /**
- * Puts verified entries into a lock file for the time of one `init`, in place of those for the same providers. If this
+ * Puts verified entries into a lock file for the duration of one `init`, replacing those of the same providers. If this
  * process is killed, the file stays valid.
- * @returns a function that takes back what the client has not adopted. It resolves to false if the client has chosen a
- *   locked version whose entry was replaced, or has succeeded without installing an offered provider. The file is then as
- *   it was before, and the client must run again.
+ * @returns a function that reverts the entries that the client has not adopted. It resolves to false if the client
+ *   chose a locked version whose entry was replaced, or succeeded without installing an offered provider. The file is
+ *   then restored, and the client must run again.
  * @throws Error if the file has changed since it was opened; plain system errors
  */
 export async function offerEntries(

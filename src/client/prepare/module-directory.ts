@@ -4,7 +4,7 @@ import type { RemoteCall } from '../../terraform/hcl/needs.ts'
 import { splitSource } from '../../terraform/protocol/module-source-parts.ts'
 import type { Session } from '../exec/session.ts'
 
-/* Where a client has put a module that is not in `modules.json`. Terraform 1.15 does not write that file if any module fails. */
+/** Finds installed modules that are not in `modules.json`. Terraform 1.15 does not write it if any module fails. */
 
 /** A registry may place a module in a directory of its package. */
 export async function rememberModuleLocation(session: Session, address: string, location: string): Promise<void> {

@@ -22,7 +22,7 @@ const PREPARE_LIMIT_MS = 30 * 60_000
 
 type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
 
-/** What is in place for one `init`. */
+/** The unpacked providers that are offered to one `init`. */
 export interface Offer {
   /** The command and the environment that make the client take the offer. */
   readonly words: readonly string[]
@@ -34,14 +34,14 @@ export interface Offer {
   /** The expected providers that are prepared. */
   readonly providers: readonly PreparedProvider[]
   readonly store: ProviderStore | undefined
-  /** Leaves the lock file and `.terraform` as the client alone would have. False if the client must run again for that. */
+  /** Leaves the lock file and `.terraform` as the client alone would have. False if that needs another run. */
   withdraw(hasSucceeded: boolean): Promise<boolean>
 }
 
 /**
- * Unpacks the providers that an `init` will install, and offers them to the client as a filesystem mirror. `skipped` gets
- * the reason for each provider that is left to the client.
- * @throws Error with the reason if all of them are
+ * Unpacks the providers that an `init` will install, and offers them to the client as a filesystem mirror. `skipped`
+ * receives the reason for each provider that is left to the client.
+ * @throws Error with the reason if no provider can be prepared
  */
 export async function createOffer(init: InitCommand, given: OfferParts, skipped: string[]): Promise<Offer> {
   const { session, connection, runner, env } = given
@@ -49,7 +49,11 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const lockFile = await openLockFile(join(init.directory, LOCK_FILE))
   const sources = new ProviderSources(init, await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'), session.settings)
   const canWriteLockFile = !init.isLockReadOnly && (await isWritable(lockFile.path))
-  const { clientVersion, ...forecast } = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
+  const { clientVersion, ...forecast } = await predictProviderVersions(
+    init,
+    { ...given, lockFile, sources },
+    canWriteLockFile,
+  )
   const { expected } = forecast
   if (expected.length === 0) return { ...forecast, env, providers: [], store: undefined, withdraw: async () => true }
 
@@ -84,12 +88,13 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     )
     .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
   if (completed.length > 0) {
-    // If another `init` installed the providers first, our client would not adopt the entries, and we would take them back.
+    // If another `init` installed the providers first, our client would not adopt the entries, and we would revert
+    // them.
     const locking = store.lockRootModule(init.directory, signal)
     undo.use(await withWaitNotice(`waiting for another init in ${init.directory}`, locking))
-    const takeBack = await offerEntries(lockFile, completed)
+    const revertEntries = await offerEntries(lockFile, completed)
     undo.defer(async () => {
-      isFinal = await takeBack(hasSucceeded)
+      isFinal = await revertEntries(hasSucceeded)
     })
   }
   const config = `${env.TF_CLI_CONFIG_FILE}.prepared`
@@ -119,23 +124,23 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
 }
 
 /**
- * The versions come from the lock file. If the client is going to choose any, a trial tells which.
+ * The versions come from the lock file. If the client must choose any, a trial `init` reveals its choice.
  * @throws Error with the reason if no provider can be prepared
  */
-async function findExpected(
+async function predictProviderVersions(
   init: InitCommand,
   parts: TrialParts,
   canWriteLockFile: boolean,
 ): Promise<Pick<Offer, 'expected' | 'otherwise' | 'words'> & { readonly clientVersion?: string | undefined }> {
   const { lockFile, sources, env } = parts
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
-  const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
+  const locked = lockFile.entries.filter((entry) => !belongsToOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
   const mayChoose = await mayChooseVersions(init, binding, sources)
   const isWrapped = await mayBeWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
-    const obstacle = sources.findObstacle(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
-    if (obstacle !== undefined) throw new Error(obstacle)
+    const blocker = sources.findObstacle(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
+    if (blocker !== undefined) throw new Error(blocker)
   }
   const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
   if (!mayChoose)
@@ -143,7 +148,7 @@ async function findExpected(
       'it was not locked, and comes from a mirror of yours, or only a remote module or the state needs it',
     )
   if (!canWriteLockFile) return withoutTrial('it was not locked, and the lock file is read-only or a link')
-  // A wrapper may react to the trial's failure. The client behind it may choose other versions without the wrapper's settings.
+  // A wrapper may react to the trial's failure. Without the wrapper's settings, the client may choose other versions.
   if (isWrapped)
     return withoutTrial('it was not locked, and the client may be started by a wrapper or a version manager')
   if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
@@ -159,7 +164,7 @@ async function findExpected(
   }
 }
 
-/** A lock file that has all declared providers is taken to be complete, so that the usual `init` does not pay for a trial. */
+/** A lock file with all declared providers is assumed to be complete, so that a typical `init` needs no trial. */
 async function mayChooseVersions(
   init: InitCommand,
   binding: readonly LockEntry[],
@@ -173,7 +178,7 @@ async function mayChooseVersions(
 }
 
 /** After a team has switched clients, the entries for the registry of the previous one are dropped, not installed. */
-function isOfOtherClient({ address }: LockEntry, { text = '' }: LockFile, { client }: InitCommand): boolean {
+function belongsToOtherClient({ address }: LockEntry, { text = '' }: LockFile, { client }: InitCommand): boolean {
   const owner = clientOfRegistry(address.hostname) ?? client
   return owner !== client && owner === findWriter(text, [])
 }

@@ -30,7 +30,7 @@ export interface PreparationParts {
   readonly connection: MirrorConnection
   readonly store: ProviderStore
   readonly canWriteLockFile: boolean
-  /** As `runVersionCommand`. */
+  /** See `detectClientVersion`. */
   readonly getClientVersion: () => Promise<string>
   readonly signal: AbortSignal
 }
@@ -43,7 +43,7 @@ export interface PreparedProvider extends PublishedPackage {
   readonly isInstalled: boolean
   /** True if this call fetched the archive. */
   readonly isNew: boolean
-  /** As `verifyPackage` returns it. Undefined if the lock file verified the provider. */
+  /** The result of `verifyPackageSignature`. Undefined if the lock file verified the provider. */
   readonly verifier?: string | undefined
   /** What the client would have added to the lock entry. */
   readonly missingHashes: readonly string[]
@@ -91,17 +91,18 @@ export async function prepareProvider(
     throw new Error('it matches no hash in the lock file')
   }
   let isNew = false
-  const note = `h1 of ${digest}`
+  const resultKey = `h1 of ${digest}`
   const manifest = await store.obtain(digest, {
-    // A hash that is not locked yet will be, so the cache's word is not enough. The built-in mirror is part of that cache.
+    // A new hash will go into the lock file, so the local cache is not trusted for it. Neither is the built-in mirror,
+    // which is part of that cache.
     isTrusted: async (h1) =>
       isLocked(h1) ||
-      h1 === (await session.recall(note)) ||
+      h1 === (await session.recall(resultKey)) ||
       (!session.settings.isBuiltIn && h1 === (await fetchVerifiedHash(connection, entry, request))),
     unpack: async (work) => {
       isNew = true
       const unpacked = assertLocked(await download(published, work, parts))
-      await session.remember(note, unpacked.h1)
+      await session.remember(resultKey, unpacked.h1)
       return unpacked
     },
     signal,

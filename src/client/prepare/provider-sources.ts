@@ -56,8 +56,8 @@ export class ProviderSources {
     if (!this.#mirror.origins.includes(address.hostname)) return 'the mirror does not serve its registry'
     if (!this.#isForwarded(address.hostname)) return "your host block or Terragrunt's provider cache installs it"
     const rules = new SourceRules(CLIENTS[this.#init.client].registry)
-    const asked = installations[0]?.methods.filter((method) => rules.asks(method, address))
-    const isDirect = asked === undefined || (asked.length > 0 && asked.every(({ kind }) => kind === 'direct'))
+    const matching = installations[0]?.methods.filter((method) => rules.asks(method, address))
+    const isDirect = matching === undefined || (matching.length > 0 && matching.every(({ kind }) => kind === 'direct'))
     return isDirect ? undefined : 'provider_installation in the CLI configuration has another source for it, or none'
   }
 
@@ -95,8 +95,8 @@ export class ProviderSources {
 }
 
 /**
- * Terragrunt gives OpenTofu a plugin cache without being asked. A client would fill it with links to the offered
- * directories, which are gone afterwards. A cache that the user chose stays, since the user may rely on its contents.
+ * Terragrunt gives OpenTofu a plugin cache by default. A client would fill it with links to the offered directories,
+ * which are gone afterward. A cache that the user chose stays, since the user may rely on its contents.
  */
 export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { TF_PLUGIN_CACHE_DIR: directory = '', ...rest } = env

@@ -33,18 +33,22 @@ const FORMER_MODES = new Map([
   [0o555, 0o755],
 ])
 
-const StoredFile = z.object({ name: z.string().regex(PLAIN_NAME), size: z.number(), mode: z.int().min(0).max(0o777) })
-const StoredManifest = z.object({
+const storedFileSchema = z.object({
+  name: z.string().regex(PLAIN_NAME),
+  size: z.number(),
+  mode: z.int().min(0).max(0o777),
+})
+const storedManifestSchema = z.object({
   h1: z.string(),
   /** Clients compute another `h1:` from such a zip than from its unpacked files. */
   hasDirectoryEntries: z.boolean(),
   /** Entries of earlier releases have no modes. */
-  files: z.array(StoredFile.partial({ mode: true })),
+  files: z.array(storedFileSchema.partial({ mode: true })),
 })
 
 /** What an entry claims to contain. Anyone who can change the cache can change this too, so it proves nothing. */
-export interface Manifest extends z.infer<typeof StoredManifest> {
-  readonly files: z.infer<typeof StoredFile>[]
+export interface Manifest extends z.infer<typeof storedManifestSchema> {
+  readonly files: z.infer<typeof storedFileSchema>[]
 }
 
 interface Source {
@@ -54,8 +58,8 @@ interface Source {
 }
 
 /**
- * The unpacked providers of one user, by the SHA-256 of their archives. Any number of processes can use it at once. An
- * entry appears and disappears by one rename, so a killed process leaves at most a work directory, which `trim` removes.
+ * The unpacked providers of one user, by the SHA-256 of their archives. It is safe for concurrent processes. An
+ * entry appears and disappears by one rename, so a killed process leaves at most a work directory for `trim`.
  * All methods throw plain system errors.
  *
  *     providers/DIGEST/files/         what the archive contains, with its modes
@@ -71,8 +75,8 @@ export class ProviderStore {
   }
 
   /**
-   * Undefined if the provider is not there, or if the size of a file has changed. A mode or owner that was changed through
-   * a hard link is repaired. The content is not read: the client checks it against the lock file.
+   * Undefined if the provider is missing, or if a file's size has changed. Repairs a mode or owner that was changed
+   * through a hard link. The content is not read, because the client checks it against the lock file.
    */
   async find(digest: string): Promise<Manifest | undefined> {
     const stored = await this.#readManifest(digest)
@@ -105,9 +109,9 @@ export class ProviderStore {
   }
 
   /**
-   * Finds a provider whose `h1:` hash `isTrusted`, or has `unpack` write it to `files` in an empty directory. Of all processes
-   * that want it, one does that at a time.
-   * @throws what `unpack` throws; nothing is stored then
+   * Finds a provider whose `h1:` hash `isTrusted`, or calls `unpack` to write it to `files` in an empty directory. Only
+   * one process at a time unpacks a provider.
+   * @throws any error of `unpack`. Nothing is stored then.
    */
   async obtain(digest: string, { isTrusted, unpack, signal }: Source): Promise<Manifest> {
     const known = await this.find(digest)
@@ -141,15 +145,15 @@ export class ProviderStore {
   }
 
   /**
-   * Gives `target` its own names for the files, so that they outlive the entry: clones, else hard links if `mayLink`, else
-   * copies. They are dated now, as if the client had just unpacked them.
+   * Puts the files into `target` so that they outlive the entry: as clones, else as hard links if `mayLink`, else as
+   * copies. They get the current time, as if the client had just unpacked them.
    */
   async copyTo(digest: string, { files }: Manifest, target: string, { mayLink }: { mayLink: boolean }): Promise<void> {
     const now = new Date()
     for (const { name } of files) {
       const [from, to] = [this.pathOf(digest, name), join(target, name)]
       await mkdir(dirname(to), { recursive: true })
-      // The new directory has the owner and group that a new file would get. Links and copies keep those of the original.
+      // The new directory has the owner and group that a new file would get. Links and copies keep the original's.
       const [file, { uid, gid }] = await Promise.all([stat(from), stat(dirname(to))])
       const isSameOwner = file.uid === uid && file.gid === gid
       await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE)
@@ -161,7 +165,7 @@ export class ProviderStore {
     await utimes(join(this.#entry(digest), 'manifest.json'), now, now).catch(() => undefined)
   }
 
-  /** Hashes every file, and removes the entry unless they have its `h1:` hash. Resolves to true in that case. */
+  /** Hashes every file, and removes the entry if its `h1:` hash does not match. Resolves to true if it was removed. */
   async removeIfDamaged(digest: string, { files, h1 }: Manifest): Promise<boolean> {
     const contents = new Map<string, { sha256: string }>()
     for (const { name } of files) {
@@ -183,7 +187,7 @@ export class ProviderStore {
     await rm(removed, { recursive: true, force: true })
   }
 
-  /** Removes abandoned downloads, and then the least recently used providers until the whole cache has at most `limit` bytes. */
+  /** Removes abandoned downloads, then the least recently used providers until the whole cache fits `limit` bytes. */
   async trim(limit: number): Promise<void> {
     await this.#removeAbandoned()
     const entries = []
@@ -215,9 +219,9 @@ export class ProviderStore {
     }
   }
 
-  async #readManifest(digest: string): Promise<z.infer<typeof StoredManifest> | undefined> {
+  async #readManifest(digest: string): Promise<z.infer<typeof storedManifestSchema> | undefined> {
     const text = await unlessMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
-    return StoredManifest.safeParse(parseJsonObject(text)).data
+    return storedManifestSchema.safeParse(parseJsonObject(text)).data
   }
 
   #entry(digest: string): string {

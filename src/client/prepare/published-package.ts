@@ -7,7 +7,7 @@ import { readSigningKeys } from '../../terraform/verify/signing-keys.ts'
 import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
 import type { LockEntry } from './lock-entries.ts'
 
-const DownloadDocument = z.object({
+const downloadMetadataSchema = z.object({
   protocols: z.array(z.string()).nullish(),
   shasum: z
     .string()
@@ -22,9 +22,9 @@ const DownloadDocument = z.object({
     .nullish(),
   packages: z.record(z.string(), z.object({ hashes: z.array(z.string()) })).nullish(),
 })
-const VersionDocument = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
+const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
-/** What the mirror says about one provider for one platform. */
+/** The mirror's metadata for one provider version and platform. */
 export interface PublishedPackage {
   /** SHA-256 of the archive. */
   readonly digest: string
@@ -32,7 +32,7 @@ export interface PublishedPackage {
   readonly archive: string
   /** The hashes that a client adds to the lock file when it installs from the registry, besides its own `h1:`. */
   readonly signedHashes: readonly string[]
-  /** What OpenTofu adds too, from version 1.12 on. */
+  /** The additional hashes that OpenTofu adds, from version 1.12 on. */
   readonly statedHashes: readonly string[]
   /** SHA256SUMS, and the path of its signature at the mirror. */
   readonly checksums: Buffer
@@ -50,8 +50,8 @@ export async function fetchPublishedPackage(
   { address, version }: LockEntry,
   { client, env, platform, signal }: { client: Client; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
 ): Promise<PublishedPackage> {
-  const path = `v1/providers/${pathOf({ address })}/${version}/download/${platform.replace('_', '/')}`
-  const { data } = DownloadDocument.safeParse(parseJsonObject(await connection.fetch(path, signal)))
+  const path = `v1/providers/${formatProviderPath({ address })}/${version}/download/${platform.replace('_', '/')}`
+  const { data } = downloadMetadataSchema.safeParse(parseJsonObject(await connection.fetch(path, signal)))
   if (data?.shasums_url === undefined) throw new Error('the registry publishes no checksums for it')
   const { protocols, signing_keys: keys } = data
   if (protocols?.length && !protocols.some((each) => /^[56]\b/.test(each)))
@@ -104,21 +104,21 @@ export async function fetchContentHashes(
   entry: LockEntry,
   { platform, signal }: { platform: string; signal: AbortSignal },
 ): Promise<string[]> {
-  const document = await connection.fetch(`providers/${pathOf(entry)}/${entry.version}.json`, signal)
-  const hashes = VersionDocument.safeParse(parseJsonObject(document)).data?.archives[platform]?.hashes ?? []
+  const body = await connection.fetch(`providers/${formatProviderPath(entry)}/${entry.version}.json`, signal)
+  const hashes = versionMetadataSchema.safeParse(parseJsonObject(body)).data?.archives[platform]?.hashes ?? []
   return hashes.filter((hash) => hash.startsWith('h1:'))
 }
 
-/** The `h1:` hash that the mirror has computed from the verified archive; undefined if it does not tell. */
+/** The `h1:` hash that the mirror computed from the verified archive, or undefined if it reports none. */
 export async function fetchVerifiedHash(
   connection: MirrorConnection,
   entry: LockEntry,
   { platform, signal }: { platform: string; signal: AbortSignal },
 ): Promise<string | undefined> {
-  const path = `v1/providers/${pathOf(entry)}/${entry.version}/hashes/${platform}`
+  const path = `v1/providers/${formatProviderPath(entry)}/${entry.version}/hashes/${platform}`
   return LockHashes.safeParse(parseJsonObject(await connection.fetch(path, signal).catch(() => ''))).data?.h1
 }
 
-function pathOf({ address: { hostname, namespace, type } }: Pick<LockEntry, 'address'>): string {
+function formatProviderPath({ address: { hostname, namespace, type } }: Pick<LockEntry, 'address'>): string {
   return `${hostname}/${encodeURIComponent(namespace)}/${encodeURIComponent(type)}`
 }

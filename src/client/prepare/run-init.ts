@@ -23,8 +23,8 @@ export interface InitParts {
 }
 
 /**
- * Runs one `init`, with its providers unpacked beforehand. Only the time changes: whatever is in doubt is left to the
- * client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
+ * Runs one `init`, with its providers unpacked beforehand. This changes only its speed: any doubtful provider is left
+ * to the client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
  * @throws the system error if the client cannot be started
  */
 export async function runInit(
@@ -44,64 +44,65 @@ export async function runInit(
       : undefined
   const { providers = [], store } = offer ?? {}
   if (init.installsProviders && !runner.interrupted.aborted)
-    await unshareOthers(init, providers, session).catch((error: Error) => warn(error.message))
-  const ending = await runner.run(offer?.words ?? init.words, offer?.env ?? env).catch(async (error: unknown) => {
+    await copyUnpreparedProviders(init, providers, session).catch((error: Error) => warn(error.message))
+  const exitStatus = await runner.run(offer?.words ?? init.words, offer?.env ?? env).catch(async (error: unknown) => {
     await offer?.withdraw(false)
     throw error
   })
-  if ((await offer?.withdraw(ending === 0)) === false) {
+  if ((await offer?.withdraw(exitStatus === 0)) === false) {
     warn('the client did not install a prepared provider; running init again so that the lock file is complete')
     return await runInit(init, parts, { prepare: false })
   }
-  if (ending !== 0 && !isRetry && !runner.interrupted.aborted) {
+  if (exitStatus !== 0 && !isRetry && !runner.interrupted.aborted) {
     const damaged = await Promise.all(providers.map(({ digest, manifest }) => store?.removeIfDamaged(digest, manifest)))
     if (damaged.includes(true)) {
       warn('a provider in the cache was damaged; replacing it and running init again')
       return await runInit(init, parts, { isRetry: true })
     }
   }
-  const installed = ending === 0 ? await listInstalled() : []
+  const installed = exitStatus === 0 ? await listInstalled() : []
   const added = installed.filter((item) => !before.includes(item))
   const unmirrored = listUnmirrored(session)
   const direct = unmirrored.length === 0 ? [] : await listInstalledItems(init, { origins: unmirrored, git: {} })
   const unexpected = added.filter(
-    (item) => item.endsWith(PLATFORM) && offer?.expected.map(nameOf).includes(item) === false,
+    (item) => item.endsWith(PLATFORM) && offer?.expected.map(formatWarmLine).includes(item) === false,
   )
-  const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
+  const used = providers.filter(({ entry }) => installed.includes(formatWarmLine(entry)))
   const present = skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
   const absent = offer?.expected.filter((entry) => !present.some((each) => isSameRelease(entry, each))) ?? []
-  // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client got them.
+  // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client
+  // received them.
   const reasons = skipped.filter((text) =>
-    ending === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
+    exitStatus === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
   )
   const lockFile = join(init.directory, LOCK_FILE)
-  const hasFailed = ending !== 0 && typeof ending === 'number' && !runner.interrupted.aborted
+  const hasFailed = exitStatus !== 0 && typeof exitStatus === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([
     hasFailed &&
-      reportNeeds(init, parts).catch((error: Error) => warn(`cannot tell what init needed: ${error.message}`)),
+      reportRequirements(init, parts).catch((error: Error) => warn(`cannot tell what init needed: ${error.message}`)),
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
       prepared: used
         .filter((each) => !each.isInstalled)
-        .map(({ entry, verifier = lockFile }) => ({ item: nameOf(entry), verifier })),
+        .map(({ entry, verifier = lockFile }) => ({ item: formatWarmLine(entry), verifier })),
       skipped: [...reasons, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
       installed,
       added,
       bypassed: describeUnmirrored(direct, session),
     }),
   ])
-  return ending
+  return exitStatus
 }
 
-async function reportNeeds(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
+async function reportRequirements(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
   const { readInitNeeds } = await import('./init-needs.ts')
   const needs = await readInitNeeds(init, { env, session }, runner.interrupted)
   const addresses = needs.map(({ address }) => address)
   await session.addReport({ needs, bypassed: describeUnmirrored(addresses, session) })
 }
 
-/** The public registries that clients contact directly. A client cannot tell a hidden one from one that is not configured. */
+/** The public registries that clients contact directly. A hidden registry looks the same as an unconfigured one. */
 function listUnmirrored({ settings }: Session): string[] {
   return Object.values(DEFAULT_REGISTRIES).filter((host) => !settings.origins.includes(host))
 }
@@ -113,7 +114,7 @@ function describeUnmirrored(items: readonly string[], session: Session): string[
 }
 
 /** The client may reinstall a version that it can choose and that was not prepared. */
-async function unshareOthers(
+async function copyUnpreparedProviders(
   init: InitCommand,
   prepared: readonly PreparedProvider[],
   { settings }: Session,
@@ -127,6 +128,6 @@ async function unshareOthers(
   }
 }
 
-function nameOf({ address, version }: LockEntry): string {
+function formatWarmLine({ address, version }: LockEntry): string {
   return `${formatProviderAddress(address)} ${version} ${PLATFORM}`
 }

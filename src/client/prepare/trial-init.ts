@@ -36,9 +36,9 @@ export interface TrialParts {
 }
 
 export interface Trial {
-  /** The versions that the client would install from the mirror, without hashes. Empty if it failed before it chose any. */
+  /** The versions that the client would install from the mirror, without hashes. Empty if it failed before choosing. */
   readonly chosen: readonly LockEntry[]
-  /** As `runVersionCommand` finds it. Undefined if the requests did not tell. */
+  /** The same as from `detectClientVersion`. Undefined if the requests did not reveal it. */
   readonly clientVersion: string | undefined
   /** True if the trial has installed all modules. */
   readonly hasInstalledModules: boolean
@@ -78,7 +78,7 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
 
   // With `-upgrade`, the real `init` chooses again. A rare wrong guess is cheaper than downloading all modules twice.
   const skipsModules = init.isUpgrade && !isInPlace
-  const ending = await runner.run(
+  const exitStatus = await runner.run(
     [...init.words, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
     {
       ...withoutAutomaticCache(env),
@@ -89,11 +89,11 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
     isInPlace ? showModuleProgress : () => undefined,
   )
   // If no module needs a provider, the client drops the entries of those that only the state needs.
-  if (ending === 0 && (await hasLostEntries(lockFile))) await restoreLockFile(lockFile)
-  return { chosen, clientVersion, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
+  if (exitStatus === 0 && (await hasLostEntries(lockFile))) await restoreLockFile(lockFile)
+  return { chosen, clientVersion, hasInstalledModules: isInPlace && (exitStatus === 0 || chosen.length > 0) }
 }
 
-/** If so, no trial must run: it would take the variables from the real `init`, or choose modules without them. */
+/** A pipe rules out a trial, which would consume the real `init`'s variables, or choose modules without them. */
 export async function readsVariablesOnce({ directory, variableFiles }: InitCommand): Promise<boolean> {
   const automatic = (await readdir(directory)).filter((name) => kindOfFile(name) === 'variables')
   return [...variableFiles, ...automatic]
@@ -151,8 +151,8 @@ function showModuleProgress(line: string): void {
 }
 
 /**
- * Without a backend, the client creates a directory for the local state of the selected workspace. The real `init` would
- * take that workspace for an existing one. The parent directory comes last.
+ * Without a backend, the client creates a directory for the selected workspace's local state. The real `init` would
+ * then assume that the workspace exists. The parent directory comes last.
  */
 async function listWorkspaceDirectories({ directory }: InitCommand): Promise<string[]> {
   const parent = join(directory, 'terraform.tfstate.d')

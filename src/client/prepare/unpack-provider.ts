@@ -7,18 +7,19 @@ import { ArrivingZip } from './arriving-zip.ts'
 import { type Manifest, PLAIN_NAME } from './provider-store.ts'
 
 /**
- * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the modes that clients give the files.
- * @throws Error if the archive does not have the SHA-256 `digest`, is unsafe, or is not one that is unpacked here
+ * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the same file modes as a
+ * client.
+ * @throws Error if the archive does not have the SHA-256 `digest`, is unsafe, or is not supported here
  */
 export async function unpackProvider(
   source: AsyncIterable<Buffer>,
   { work, digest, ...limits }: { work: string; digest: string; maxBytes: number; signal: AbortSignal },
 ): Promise<Manifest> {
   const path = join(work, 'archive.zip')
-  await using arriving = await ArrivingZip.create(path, limits)
-  if ((await arriving.receive(source)) !== digest) throw new Error('the archive does not match its checksum')
-  const unsafety = await findUnsafety(path)
-  if (unsafety !== undefined) throw new Error(unsafety)
+  await using extractor = await ArrivingZip.create(path, limits)
+  if ((await extractor.receive(source)) !== digest) throw new Error('the archive does not match its checksum')
+  const unsafeEntry = await findUnsafety(path)
+  if (unsafeEntry !== undefined) throw new Error(unsafeEntry)
   const zip = await openPromise(path, { decodeStrings: false })
   const files: Manifest['files'] = []
   const contents = new Map<string, { sha256: string }>()
@@ -35,7 +36,7 @@ export async function unpackProvider(
       const mode = findUnixMode(entry) ?? (entry.externalFileAttributes & 1 ? 0o444 : 0o666)
       if ((mode & 0o7000) !== 0) throw new Error(`${name} has a setuid, setgid or sticky bit`)
       if ((mode & 0o400) === 0) throw new Error(`${name} has no read permission`)
-      const found = await arriving.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
+      const found = await extractor.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
       const isAsListed =
         found.method === entry.compressionMethod &&
         found.compressedSize === entry.compressedSize &&

@@ -26,7 +26,7 @@ export async function mayBeWrapper({ words }: InitCommand, env: NodeJS.ProcessEn
   return file === undefined || !(await isClientBinary(file).catch(() => false))
 }
 
-/** Why a program in place of the client may make it use other files than we prepare; undefined if nothing suggests that. */
+/** Why a wrapper may make the client use other files than the prepared ones. Undefined if nothing suggests that. */
 export async function findWrapperObstacle(init: InitCommand, probe: Probe): Promise<string | undefined> {
   const file = findOnPath(init.words[0] ?? '', probe.env.PATH)
   if (file === undefined || process.platform === 'win32') return undefined

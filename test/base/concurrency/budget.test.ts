@@ -13,7 +13,7 @@ async function isPending(work: Promise<unknown>): Promise<boolean> {
   return await Promise.race([work.then(() => false), vi.advanceTimersByTimeAsync(0).then(() => true)])
 }
 
-test('work waits in order until its amount is free, and a small amount passes', async () => {
+test('a budget admits waiting work in order, but a small amount that fits goes first', async () => {
   const budget = createBudget()
   const first = await budget.acquire(8)
   const [second, third] = [budget.acquire(6), budget.acquire(6)]
@@ -24,13 +24,13 @@ test('work waits in order until its amount is free, and a small amount passes', 
   expect([await isPending(second), await isPending(third)]).toEqual([false, true])
 })
 
-test('an amount above the total runs alone', async () => {
+test('work that requests more than the whole budget runs alone', async () => {
   const budget = createBudget()
   await budget.acquire(99)
   expect(await isPending(budget.acquire(1))).toBe(true)
 })
 
-test('a wait that is too long, or one too many, gets 503 with Retry-After and the name of the limit', async () => {
+test('a timeout or a full queue gives 503 with Retry-After and the name of the limit', async () => {
   const budget = createBudget()
   const all = await budget.acquire(10)
   const failures = [1, 1, 1].map((amount) => budget.acquire(amount).catch((error: unknown) => error))
@@ -44,7 +44,7 @@ test('a wait that is too long, or one too many, gets 503 with Retry-After and th
   expect(await isPending(budget.acquire(10))).toBe(false)
 })
 
-test('a caller that leaves takes nothing', async () => {
+test('a caller that cancels while waiting takes nothing from the budget', async () => {
   const budget = createBudget()
   const all = await budget.acquire(10)
   const leaving = new AbortController()
@@ -55,7 +55,7 @@ test('a caller that leaves takes nothing', async () => {
   expect(await isPending(budget.acquire(10))).toBe(false)
 })
 
-test('a share grows only into what is free, and admits others when it shrinks', async () => {
+test('a budget share grows only into free capacity, and admits waiting work when it shrinks', async () => {
   const budget = createBudget()
   const [share] = await Promise.all([budget.acquire(1), budget.acquire(4)])
   share.resize(6)

@@ -11,15 +11,15 @@ function timeouts(): number {
   return process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length
 }
 
-describe('waitFor', () => {
-  it('passes the result or the failure on', async () => {
+describe('waiting for shared work with a deadline', () => {
+  it("returns the work's result, or rethrows its error", async () => {
     const { signal } = new AbortController()
     expect(await waitFor(Promise.resolve(7), signal, what)).toBe(7)
     const cause = new Error('down')
     expect(await failureOf(waitFor(Promise.reject(cause), signal, what))).toBe(cause)
   })
 
-  it('gives up when the signal fires, and names the work and its origin; the work continues', async () => {
+  it('times out with an error that names the work and its origin, while the work continues', async () => {
     const controller = new AbortController()
     const work = Promise.withResolvers<number>()
     const waiting = failureOf(waitFor(work.promise, controller.signal, what))
@@ -31,11 +31,11 @@ describe('waitFor', () => {
     expect(await work.promise).toBe(1)
   })
 
-  it('gives up at once if the time is already over', async () => {
+  it('times out immediately if the deadline has already passed', async () => {
     expect(await failureOf(waitFor(never, AbortSignal.abort(), what))).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
   })
 
-  it('leaves no listener on the signal', async () => {
+  it('removes its abort listener from the signal', async () => {
     const controller = new AbortController()
     const { signal } = controller
     await waitFor(Promise.resolve(), signal, what)
@@ -48,7 +48,7 @@ describe('waitFor', () => {
     expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 
-  it('work that fails later causes no unhandled rejection', async () => {
+  it('causes no unhandled rejection if the work fails after the timeout', async () => {
     const unhandled = vi.fn()
     process.on('unhandledRejection', unhandled)
     const work = Promise.withResolvers<never>()
@@ -61,7 +61,7 @@ describe('waitFor', () => {
 })
 
 describe('settledWithin', () => {
-  it('says whether the work has settled, successfully or not', async () => {
+  it('returns whether the work resolved or rejected in time', async () => {
     expect(await settledWithin(Promise.resolve(), 1_000)).toBe(true)
     expect(await settledWithin(Promise.reject(new Error('down')), 1_000)).toBe(true)
     expect(await settledWithin(never, 5)).toBe(false)
@@ -75,7 +75,7 @@ describe('settledWithin', () => {
 })
 
 describe('createDeadline', () => {
-  it('counts down to zero, then fires', async () => {
+  it('counts the remaining time down to zero, then aborts its signal', async () => {
     const deadline = createDeadline(30)
     expect(deadline.remainingMs()).toBeGreaterThan(0)
     expect(deadline.remainingMs()).toBeLessThanOrEqual(30)
@@ -84,7 +84,7 @@ describe('createDeadline', () => {
     expect(deadline.remainingMs()).toBeLessThanOrEqual(2)
   })
 
-  it('keeps no process alive', () => {
+  it('does not keep the process alive', () => {
     const before = timeouts()
     const deadline = createDeadline(3_600_000)
     expect(timeouts()).toBe(before)

@@ -4,7 +4,7 @@ import { SingleFlight } from '../../../src/base/concurrency/single-flight.ts'
 import { ClientWork } from '../../../src/server/mirror/client-work.ts'
 import { settle } from '../../server/mirror/parts-fixture.ts'
 
-it('all callers that come while the work runs share its result', async () => {
+it('concurrent callers with the same key share one run and its result', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 1, maxLength: 40 }), async (keys) => {
       const flights = new SingleFlight<string>()
@@ -39,13 +39,13 @@ it('all waiting callers share a failure, and the next one starts the work again'
     { status: 'rejected', reason: { message: 'down' } },
     { status: 'rejected', reason: { message: 'down' } },
   ])
-  // Whoever was told of the end can rely on it that the next call is a new one.
+  // Once a caller has seen the work end, the next call is guaranteed to start a new run.
   const third = flights.run('key', work)
   expect(third.joined).toBe(false)
   expect(await third.done).toBe(2)
 })
 
-it('work that throws synchronously fails like any other', async () => {
+it('work that throws synchronously rejects the promise, and can be run again', async () => {
   const flights = new SingleFlight<number>()
   const { done } = flights.run('key', () => {
     throw new Error('at once')
@@ -56,8 +56,8 @@ it('work that throws synchronously fails like any other', async () => {
 
 it('a failure without a caller causes no unhandled rejection', async () => {
   const unhandled: unknown[] = []
-  const note = (reason: unknown): void => void unhandled.push(reason)
-  process.on('unhandledRejection', note)
+  const record = (reason: unknown): void => void unhandled.push(reason)
+  process.on('unhandledRejection', record)
   try {
     new SingleFlight<never>().run('key', async () => {
       throw new Error('nobody waits')
@@ -65,7 +65,7 @@ it('a failure without a caller causes no unhandled rejection', async () => {
     await settle()
     expect(unhandled).toEqual([])
   } finally {
-    process.off('unhandledRejection', note)
+    process.off('unhandledRejection', record)
   }
 })
 
@@ -89,8 +89,8 @@ it('idle waits for all work, including work that starts meanwhile or fails', asy
   await new SingleFlight<void>().idle()
 })
 
-describe('work whose callers may leave', () => {
-  /** Work that ends when it is given up, and tells with which reason. */
+describe('cancellation of shared work', () => {
+  /** Work that rejects with the abort reason when it is aborted. */
   function abortable(): { work: (tail: undefined, signal: AbortSignal) => Promise<never>; signals: AbortSignal[] } {
     const signals: AbortSignal[] = []
     return {
@@ -103,7 +103,7 @@ describe('work whose callers may leave', () => {
     }
   }
 
-  it('is aborted with the reason when the last caller leaves, and the next caller starts it again', async () => {
+  it('the work is aborted when its last caller cancels, and the next caller restarts it', async () => {
     const flights = new SingleFlight<void>()
     const { work, signals } = abortable()
     const [a, b] = [new AbortController(), new AbortController()]
@@ -121,7 +121,7 @@ describe('work whose callers may leave', () => {
     await third.done
   })
 
-  it('continues if a caller that cannot leave has joined', async () => {
+  it('the work continues if a caller without a cancel signal has joined', async () => {
     const flights = new SingleFlight<void>()
     const { work, signals } = abortable()
     const leaving = new AbortController()
@@ -132,7 +132,7 @@ describe('work whose callers may leave', () => {
     expect(signals.map(({ aborted }) => aborted)).toEqual([false])
   })
 
-  it('counts each signal once, and ends at once if the signal has fired before', async () => {
+  it('a cancel signal that is used twice counts once, and a fired one aborts new work immediately', async () => {
     const flights = new SingleFlight<void>()
     const { work } = abortable()
     const leaving = new AbortController()
@@ -161,7 +161,7 @@ describe('work whose callers may leave', () => {
     await waiting
   })
 
-  it('counts as client work when a client joins, and only once', async () => {
+  it('shared work is counted as client work once, when the first client joins', async () => {
     const clientWork = new ClientWork()
     const changes: number[] = []
     clientWork.count = (change) => void changes.push(change)

@@ -33,13 +33,13 @@ const UNPACK = `
   const job = { path: 'a.zip', spoolPath: 'spool', limits: { files: 10, unpackedBytes: 1000 } }
   const unpacking = unpackInThread(job, cancel.signal).catch(() => {})`
 
-describe('a thread that is creating a zlib stream does not abort the process', () => {
+describe('a worker thread that is creating a zlib stream', () => {
   test.each([
     ['when the hasher is closed', HASH, 'await hasher[Symbol.asyncDispose]()'],
     ['when the process runs out of work', HASH, ''],
     ['when unpacking is cancelled', UNPACK, 'cancel.abort(); await unpacking'],
     ['when the process exits', UNPACK, 'process.exit(0)'],
-  ])('%s', async (_name, start, stop) => {
+  ])('does not crash the process %s', async (_name, start, stop) => {
     await using folder = await openFolder()
     await folder.write('a.zip', await makeZip([['file', 'content']]))
     const script = `${start}

@@ -11,7 +11,7 @@ test.each([
   ['UTF-16BE', Buffer.from(TEXT, 'utf16le').swap16()],
   ['UTF-16BE with a mark', Buffer.from(`\ufeff${TEXT}`, 'utf16le').swap16()],
   ['Windows-1252', Buffer.from('# Caf\xe9 \x935 \x80\x94', 'latin1')],
-])('%s is recognized', (_, bytes) => {
+])('the encoding %s is detected', (_, bytes) => {
   expect(decodeByGuess(bytes)).toBe(TEXT)
 })
 

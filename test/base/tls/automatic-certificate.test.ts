@@ -40,7 +40,7 @@ async function open(options: Partial<TlsIdentityOptions> = {}): Promise<TlsIdent
   return identity
 }
 
-/** Opens, closes, and tells what is then in the folder. */
+/** Opens and closes the identity, and returns the certificates in its directory. */
 async function start(options: Partial<TlsIdentityOptions> = {}) {
   await using _ = await open(options)
   return { ca: await file('ca.pem'), server: await file('server.pem'), names: namesOf(await file('server.pem')) }
@@ -69,7 +69,7 @@ async function verify(name: string, certificate = join(stateDir, 'tls/server.pem
   )
 }
 
-test('off has no identity', async () => {
+test('tls: off creates no certificate and writes no files', async () => {
   expect(
     await openTlsIdentity({ tls: 'off', stateDir, dataDir: stateDir, listenHost: '::', log: silentLog() }),
   ).toBeUndefined()
@@ -92,7 +92,7 @@ test.runIf(hasOpenssl)('openssl accepts the certificate strictly, for each of it
   }
 })
 
-test.runIf(hasOpenssl)('a stolen authority key is of no use for other names', async () => {
+test.runIf(hasOpenssl)('a stolen CA key cannot issue valid certificates for other names', async () => {
   await start({ publicUrl: 'https://mirror.example.com/' })
   const key = await file('ca-key.pem')
   const authority = await parseCertificateAuthority(key, key)
@@ -107,7 +107,7 @@ test.runIf(hasOpenssl)('a stolen authority key is of no use for other names', as
   expect(stdout).toContain('X509v3 Name Constraints: critical')
 })
 
-test('a client that trusts ca.pem or the bundle connects to every loopback name; one that does not refuses', async () => {
+test('a client connects to every loopback name only if it trusts ca.pem or the bundle', async () => {
   await using identity = await open()
   const hosts = ['127.0.0.1', 'localhost', ...(prefers('IPv6', hasIpv6()) ? ['::1'] : [])]
   for (const address of hosts) {
@@ -143,7 +143,7 @@ test('keys are readable only by their owner, whatever the umask and their mode b
   }
 })
 
-test('every user can read what clients must trust, and it follows the authority', async () => {
+test('the CA files in trust/ are world-readable, and are updated when the CA is reissued', async () => {
   const trusted = (name: string) => readFile(join(stateDir, 'trust', name), 'utf8')
   const mode = async (name: string) => (await stat(join(stateDir, 'trust', name))).mode & 0o777
   for (const publicUrl of ['https://one.example/', 'https://two.example/']) {
@@ -155,7 +155,7 @@ test('every user can read what clients must trust, and it follows the authority'
   expect(await readdir(join(stateDir, 'trust'))).toEqual(['ca-bundle.pem', 'ca.pem'])
 })
 
-test('a place where nothing can be copied to does not stop the start', async () => {
+test('the mirror starts with a warning if it cannot copy the CA files for clients', async () => {
   await writeFile(join(stateDir, 'a-file'), '')
   const { log, lines } = logLines()
   await using identity = await open({ dataDir: join(stateDir, 'a-file'), log })
@@ -165,7 +165,7 @@ test('a place where nothing can be copied to does not stop the start', async () 
   ])
 })
 
-test('a restart keeps the authority and the certificate, and deletes what a crash left', async () => {
+test('a restart keeps the CA and the certificate, and deletes temporary files left by a crash', async () => {
   const first = await start()
   await writeFile(join(stateDir, 'tls/ca.pem.0123.tmp'), 'half')
   expect(await start()).toEqual(first)
@@ -178,7 +178,7 @@ test('a restart keeps the authority and the certificate, and deletes what a cras
   ])
 })
 
-test('a new machine name keeps the authority that clients trust, and is left out', async () => {
+test('a new machine name is omitted from the certificate, so the CA stays unchanged', async () => {
   const first = await start({ machineName: 'pod-a' })
   expect(first.names).toContain('pod-a')
   const { log, lines } = logLines()
@@ -191,7 +191,7 @@ test('a new machine name keeps the authority that clients trust, and is left out
   expect((await start({ machineName: 'not a name' })).ca).toBe(first.ca)
 })
 
-test('the bundle follows the roots of the system, but a start that has one does not wait for them', async () => {
+test("the CA bundle is updated with the system's roots in the background, not at startup", async () => {
   const { ca } = await start()
   const whole = await file('ca-bundle.pem')
   await writeFile(join(stateDir, 'tls/ca-bundle.pem'), `an old root\n${ca}`)
@@ -206,7 +206,7 @@ test('the bundle follows the roots of the system, but a start that has one does 
   expect(await file('ca-bundle.pem')).toBe(whole)
 })
 
-test('a name that is no longer configured leaves the certificate, but not the authority', async () => {
+test('a name that is no longer configured is removed from the certificate, but not from the CA', async () => {
   const first = await start({ tls: { auto: true, names: ['a.example'] } })
   const second = await start()
   expect(second.ca).toBe(first.ca)
@@ -214,7 +214,7 @@ test('a name that is no longer configured leaves the certificate, but not the au
   expect((await start({ tls: { auto: true, names: ['b.a.example'] } })).ca).toBe(first.ca)
 })
 
-test('the running server renews its certificate under the same authority, and much later the authority', async () => {
+test('a running server renews its certificate under the same CA, and years later the CA too', async () => {
   let now = new Date()
   await using identity = await open({ now: () => now, checkIntervalMs: 5 })
   const changed = vi.fn()
@@ -235,7 +235,7 @@ test('the running server renews its certificate under the same authority, and mu
   expect(await file('ca.pem')).not.toBe(first.ca)
 })
 
-test('a certificate never outlives its authority', async () => {
+test('a server certificate never outlives its CA', async () => {
   const now = new Date()
   await start({ now: () => now })
   await start({ now: () => new Date(now.getTime() + 3500 * DAY_MS) })
@@ -243,7 +243,7 @@ test('a certificate never outlives its authority', async () => {
   expect(end(await file('server.pem'))).toBe(end(await file('ca.pem')))
 })
 
-test('a failing check keeps the certificate in use', async () => {
+test('the certificate stays in use if a renewal check fails', async () => {
   const { log, lines } = logLines()
   await using identity = await open({ checkIntervalMs: 5, log })
   const { cert } = identity.secureContext()
@@ -252,7 +252,7 @@ test('a failing check keeps the certificate in use', async () => {
   expect(identity.secureContext().cert).toBe(cert)
 })
 
-test('a damaged server certificate is replaced, under the same authority', async () => {
+test('a damaged server certificate is replaced under the same CA', async () => {
   const first = await start()
   for (const [name, text] of [
     ['server.pem', 'damaged'],
@@ -268,7 +268,7 @@ test('a damaged server certificate is replaced, under the same authority', async
   }
 })
 
-test('a damaged authority is an error that says what to do, never a silent new one', async () => {
+test('a damaged CA key gives an error with a remedy, and is never silently replaced', async () => {
   await start()
   const key = await file('ca-key.pem')
   const other = key.replace(/-----BEGIN PRIVATE[\s\S]*END PRIVATE KEY-----/, '')
@@ -291,7 +291,7 @@ test('a damaged authority is an error that says what to do, never a silent new o
   expect((await start()).ca).toContain('BEGIN CERTIFICATE')
 })
 
-test('a folder that cannot be written is a storage error', async () => {
+test('an unwritable TLS directory fails with STORAGE_FAILED', async () => {
   await writeFile(join(stateDir, 'tls'), 'a file')
   await expect(start()).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
 })

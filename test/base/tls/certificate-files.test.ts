@@ -17,21 +17,21 @@ import { createTestAuthority, type TestAuthority } from '../../fixtures/tls-fixt
 type Pair = { cert: string; key: string }
 const POLL_MS = 10
 
-let folder: string
-let authority: TestAuthority
+let directory: string
+let ca: TestAuthority
 let first: Pair
 let second: Pair
 beforeAll(async () => {
-  authority = await createTestAuthority()
-  first = await authority.issue(['localhost', 'first.test'])
-  second = await authority.issue(['localhost', 'second.test'])
+  ca = await createTestAuthority()
+  first = await ca.issue(['localhost', 'first.test'])
+  second = await ca.issue(['localhost', 'second.test'])
 })
 beforeEach(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'terramirror-cert-'))
+  directory = await mkdtemp(join(tmpdir(), 'terramirror-cert-'))
 })
-afterEach(() => rm(folder, { recursive: true }))
+afterEach(() => rm(directory, { recursive: true }))
 
-const path = (name: string) => join(folder, name)
+const path = (name: string) => join(directory, name)
 
 async function writePair({ cert, key }: Pair): Promise<void> {
   await writeFile(path('tls.crt'), cert)
@@ -42,8 +42,8 @@ async function open(settings: Partial<Exclude<TlsSettings, string>> = {}, log = 
   const tls = { certFile: path('tls.crt'), keyFile: path('tls.key'), ...settings }
   const identity = await openTlsIdentity({
     tls,
-    stateDir: folder,
-    dataDir: folder,
+    stateDir: directory,
+    dataDir: directory,
     listenHost: '::',
     log,
     pollIntervalMs: POLL_MS,
@@ -79,21 +79,21 @@ async function shownName(port: number, options: ConnectionOptions = {}): Promise
 }
 
 async function handshake(port: number, options: ConnectionOptions = {}): Promise<TLSSocket> {
-  const socket = connect({ host: '127.0.0.1', port, servername: 'localhost', ca: authority.caPem, ...options })
+  const socket = connect({ host: '127.0.0.1', port, servername: 'localhost', ca: ca.caPem, ...options })
   await once(socket, 'secureConnect')
   return socket
 }
 
-async function ask(socket: TLSSocket): Promise<string> {
-  const refused = once(socket, 'close').then(() => {
+async function requestStatusLine(socket: TLSSocket): Promise<string> {
+  const closed = once(socket, 'close').then(() => {
     throw new Error('closed without an answer')
   })
   socket.write('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')
-  const [chunk] = await Promise.race([once(socket, 'data'), refused])
+  const [chunk] = await Promise.race([once(socket, 'data'), closed])
   return String(chunk).split('\r\n')[0] ?? ''
 }
 
-/** A client certificate that is its own authority. */
+/** A self-signed client certificate. */
 async function createClient(): Promise<Pair> {
   const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
   x509.cryptoProvider.set(crypto)
@@ -109,20 +109,20 @@ async function createClient(): Promise<Pair> {
   return { cert: certificate.toString('pem'), key }
 }
 
-test('a changed pair is used for new connections, and open ones live on', async () => {
+test('a changed certificate is used for new connections, and open connections keep working', async () => {
   await writePair(first)
   await using identity = await open()
   using server = await serve(identity)
   const kept = await handshake(server.port)
-  expect(await ask(kept)).toBe('HTTP/1.1 200 OK')
+  expect(await requestStatusLine(kept)).toBe('HTTP/1.1 200 OK')
   expect(await shownName(server.port)).toContain('first.test')
   await writePair(second)
   await expect.poll(() => shownName(server.port)).toContain('second.test')
-  expect(await ask(kept)).toBe('HTTP/1.1 200 OK')
+  expect(await requestStatusLine(kept)).toBe('HTTP/1.1 200 OK')
   kept.destroy()
 })
 
-test('the swapped symbolic link of a Kubernetes secret is seen', async () => {
+test("the certificate is reloaded when Kubernetes swaps a secret's symbolic link", async () => {
   for (const [name, pair] of [
     ['..1', first],
     ['..2', second],
@@ -162,7 +162,7 @@ test('while certificate and key do not match, the old pair stays in use, with on
   expect(identity.secureContext()).toMatchObject({ ...second, minVersion: 'TLSv1.2' })
 })
 
-test('with clientCaFile only clients with a certificate of that authority get in, also after a change', async () => {
+test('clientCaFile admits only clients with a certificate from that CA, also after a reload', async () => {
   const client = await createClient()
   await writePair(first)
   await writeFile(path('clients.pem'), client.cert)
@@ -171,9 +171,10 @@ test('with clientCaFile only clients with a certificate of that authority get in
   using server = await serve(identity)
   const check = async () => {
     const good = await handshake(server.port, client)
-    expect(await ask(good)).toBe('HTTP/1.1 200 OK')
+    expect(await requestStatusLine(good)).toBe('HTTP/1.1 200 OK')
     good.destroy()
-    for (const options of [{}, await createClient()]) await expect(answer(server.port, options)).rejects.toThrow()
+    for (const options of [{}, await createClient()])
+      await expect(connectAndRequest(server.port, options)).rejects.toThrow()
   }
   await check()
   await writePair(second)
@@ -182,17 +183,17 @@ test('with clientCaFile only clients with a certificate of that authority get in
 
   const other = await createClient()
   await writeFile(path('clients.pem'), other.cert)
-  await expect.poll(() => answer(server.port, other)).toBe('HTTP/1.1 200 OK')
-  await expect(answer(server.port, client)).rejects.toThrow()
+  await expect.poll(() => connectAndRequest(server.port, other)).toBe('HTTP/1.1 200 OK')
+  await expect(connectAndRequest(server.port, client)).rejects.toThrow()
 })
 
-/** TLS 1.3 refuses a client only after the handshake, as the client sees it. */
-async function answer(port: number, options: ConnectionOptions): Promise<string> {
+/** With TLS 1.3, a client sees its rejection only after the handshake. */
+async function connectAndRequest(port: number, options: ConnectionOptions): Promise<string> {
   const socket = await handshake(port, options)
-  return ask(socket).finally(() => socket.destroy())
+  return requestStatusLine(socket).finally(() => socket.destroy())
 }
 
-test('TLS below 1.2 is refused', async () => {
+test('TLS versions below 1.2 are rejected', async () => {
   await writePair(first)
   await using identity = await open()
   using server = await serve(identity)
@@ -205,12 +206,12 @@ test.each([
   ['no key', () => writePair({ cert: first.cert, key: 'x' }), 'tls.key is not a private key in PEM'],
   ['half a key', () => writePair({ cert: first.cert, key: first.key.slice(0, 90) }), 'tls.key is not a private key'],
   ['a foreign key', () => writePair({ cert: first.cert, key: second.key }), 'does not belong to the first certificate'],
-])('files that cannot be used stop the start: %s', async (_, prepare, message) => {
+])('unusable certificate files prevent startup: %s', async (_, prepare, message) => {
   await prepare()
   await expect(open()).rejects.toMatchObject({ code: 'CONFIGURATION', message: expect.stringContaining(message) })
 })
 
-test('a list of client authorities without a certificate stops the start, because it would refuse every client', async () => {
+test('a clientCaFile without a certificate prevents startup', async () => {
   await writePair(first)
   await writeFile(path('clients.pem'), 'nothing')
   await expect(open({ clientCaFile: path('clients.pem') })).rejects.toThrow('is not a list of certificates in PEM')

@@ -52,7 +52,7 @@ async function serve(names: string[], options: Partial<TlsIdentityOptions> = {},
 }
 
 /** Starts and stops. Returns `ca.pem`. */
-async function visit(names: string[], options?: Partial<TlsIdentityOptions>): Promise<string> {
+async function startAndStop(names: string[], options?: Partial<TlsIdentityOptions>): Promise<string> {
   await using server = await serve(names, options)
   return server.ca
 }
@@ -73,8 +73,8 @@ test('every ca.pem keeps working for its names while names are added, removed an
   expect(clients.size).toBe(3)
 })
 
-test('an added name is reported once, and works for a client that has both certificates in either order', async () => {
-  const first = await visit([])
+test('a new name reissues the CA with one warning, and works for a client that trusts both CA files', async () => {
+  const first = await startAndStop([])
   {
     await using server = await serve(['new.test'])
     expect(server.warnings).toEqual([
@@ -86,8 +86,8 @@ test('an added name is reported once, and works for a client that has both certi
   expect(again.warnings).toEqual([])
 })
 
-test('every earlier fingerprint still finds its certificate', async () => {
-  const earlier = [await visit([]), await visit(['a.test'])]
+test('the fingerprint of every earlier CA certificate still works after a reissue', async () => {
+  const earlier = [await startAndStop([]), await startAndStop(['a.test'])]
   await using server = await serve(['a.test', 'b.test'])
   for (const ca of [...earlier, server.ca]) {
     const caFingerprint = new X509Certificate(ca).fingerprint256
@@ -96,7 +96,11 @@ test('every earlier fingerprint still finds its certificate', async () => {
 })
 
 test.runIf(hasPrograms('git', 'curl'))('git and curl accept the oldest names with every ca.pem', async () => {
-  const earlier = [await visit([]), await visit(['a.test']), await visit(['b.test'], inDays(30))].slice(0, 2)
+  const earlier = [
+    await startAndStop([]),
+    await startAndStop(['a.test']),
+    await startAndStop(['b.test'], inDays(30)),
+  ].slice(0, 2)
   await using server = await serve(['a.test', 'b.test'])
   const [url, file] = [`https://127.0.0.1:${server.port}/`, join(stateDir, 'trusted.pem')]
   for (const ca of [...earlier, server.ca]) {
@@ -110,9 +114,9 @@ test.runIf(hasPrograms('git', 'curl'))('git and curl accept the oldest names wit
 })
 
 test.runIf(process.platform === 'linux')(
-  'a client that sends no name gets the certificate of its address',
+  'a client without SNI gets the certificate for the address that it connected to',
   async () => {
-    const first = await visit(['127.0.0.2'])
+    const first = await startAndStop(['127.0.0.2'])
     for (const [address, worksWithFirst] of [
       ['127.0.0.1', true],
       ['127.0.0.2', true],
@@ -128,10 +132,10 @@ test.runIf(process.platform === 'linux')(
 )
 
 test.runIf(process.platform === 'linux')(
-  'behind NAT, the oldest external address works, and the log names the others',
+  'behind NAT, the certificate for the oldest external address is served, with a warning',
   async () => {
-    await visit([])
-    const second = await visit(['192.0.2.1'])
+    await startAndStop([])
+    const second = await startAndStop(['192.0.2.1'])
     await using server = await serve(['192.0.2.1', '192.0.2.2'], {}, '127.0.0.9')
     expect(await server.accepts(second, '192.0.2.1')).toBe(true)
     expect(server.warnings.at(-1)).toContain(
@@ -141,7 +145,7 @@ test.runIf(process.platform === 'linux')(
 )
 
 test.each([30, 8000, -3700, -20_000])('a CA that was created with a clock %i days off is repaired', async (days) => {
-  const wrong = await visit([], inDays(days))
+  const wrong = await startAndStop([], inDays(days))
   await using server = await serve([])
   expect([await server.accepts(wrong, 'localhost'), await server.accepts(server.ca, 'localhost')]).toEqual([
     false,
@@ -151,22 +155,22 @@ test.each([30, 8000, -3700, -20_000])('a CA that was created with a clock %i day
 })
 
 test.each([-20_000, -60, 800, 3640, 8000])('a good CA survives a start with a clock %i days off', async (days) => {
-  const good = await visit([])
-  await visit([], inDays(days))
+  const good = await startAndStop([])
+  await startAndStop([], inDays(days))
   await using server = await serve([])
   for (const ca of [good, server.ca]) expect(await server.accepts(ca, 'localhost')).toBe(true)
 })
 
 test('a machine that boots in 1970 serves all its names with an unchanged ca.pem', async () => {
-  const [first, second] = [await visit([], inDays(-100)), await visit(['a.test'])]
+  const [first, second] = [await startAndStop([], inDays(-100)), await startAndStop(['a.test'])]
   await using server = await serve(['a.test'], { now: () => new Date(0) })
   expect(server.ca).toBe(second)
   expect([await server.accepts(first, 'localhost'), await server.accepts(second, 'a.test')]).toEqual([true, true])
   expect(server.warnings).toEqual([expect.stringContaining('the clock says 1970')])
 })
 
-test('a clock that is corrected while the mirror runs needs no restart', async () => {
-  const good = await visit([])
+test('certificates recover without a restart when a wrong clock is corrected', async () => {
+  const good = await startAndStop([])
   let clock = inDays(8000)
   await using server = await serve([], { now: () => clock.now(), checkIntervalMs: 5 })
   expect(await server.accepts(good, 'localhost')).toBe(false)
@@ -176,17 +180,17 @@ test('a clock that is corrected while the mirror runs needs no restart', async (
 })
 
 test('clients have a month to replace a CA certificate that expires', async () => {
-  const old = await visit([], inDays(-3640))
+  const old = await startAndStop([], inDays(-3640))
   await using server = await serve([])
   expect(server.ca).not.toBe(old)
   for (const ca of [old, server.ca]) expect(await server.accepts(ca, 'localhost')).toBe(true)
   expect(server.warnings.at(-1)).toContain('an earlier CA certificate expires on')
 })
 
-test('a crash after any write of a reissue locks nobody out', async () => {
-  const first = await visit([])
+test('a crash at any point while the CA is reissued locks no client out', async () => {
+  const first = await startAndStop([])
   await cp(pathOf('.'), join(stateDir, 'before'), { recursive: true })
-  const second = await visit(['a.test'])
+  const second = await startAndStop(['a.test'])
   const writes = ['ca-key.pem', 'ca.pem', 'server-key.pem', 'server.pem', 'ca-bundle.pem']
   for (let done = 1; done < writes.length; done++) {
     for (const name of writes.slice(done)) await cp(join(stateDir, 'before', name), pathOf(name))
@@ -197,21 +201,21 @@ test('a crash after any write of a reissue locks nobody out', async () => {
 })
 
 test('an older release reads the newest certificate from the key file, and so does not replace the CA', async () => {
-  await visit([])
-  const second = await visit(['a.test'])
+  await startAndStop([])
+  const second = await startAndStop(['a.test'])
   expect(new X509Certificate(await readFile(pathOf('ca-key.pem'))).toString()).toBe(second)
 })
 
-test('a key file without its certificate keeps the clients of that certificate', async () => {
-  const first = await visit([])
+test('clients keep working after a reissue even if ca-key.pem lacked the CA certificate', async () => {
+  const first = await startAndStop([])
   await writeFile(pathOf('ca-key.pem'), (await readFile(pathOf('ca-key.pem'), 'utf8')).replace(first, ''))
-  await visit(['a.test'])
+  await startAndStop(['a.test'])
   await using server = await serve(['a.test'])
   expect(await server.accepts(first, 'localhost')).toBe(true)
 })
 
-test('the key of a reissued CA is still of no use for other names', async () => {
-  await visit([])
+test('the key of a reissued CA still cannot sign for other names', async () => {
+  await startAndStop([])
   await using server = await serve(['a.test'])
   const key = await readFile(pathOf('ca-key.pem'), 'utf8')
   const forged = await issueServerCertificate(await parseCertificateAuthority(key, key), ['other.test'], new Date())
@@ -221,9 +225,9 @@ test('the key of a reissued CA is still of no use for other names', async () => 
   expect(await impostor.accepts(server.ca, 'other.test')).toBe(false)
 })
 
-test('another name at every start keeps the first clients, and the key file stops growing', async () => {
-  const first = await visit([])
-  for (let start = 0; start < 50; start++) await visit([`pod-${start}.test`])
+test('with a new name at every start, the first ca.pem keeps working and only 50 are stored', async () => {
+  const first = await startAndStop([])
+  for (let start = 0; start < 50; start++) await startAndStop([`pod-${start}.test`])
   await using server = await serve(['last.test'])
   expect([await server.accepts(first, 'localhost'), await server.accepts(server.ca, 'last.test')]).toEqual([true, true])
   expect((await readFile(pathOf('ca-key.pem'), 'utf8')).match(/BEGIN CERTIFICATE/g)).toHaveLength(50)

@@ -19,7 +19,7 @@ function cached(version: string, digests: Files): Files {
   }
 }
 
-/** Of the files that `expected` names, what the target has afterward. The files of `older` are the older ones. */
+/** Merges, and returns the target's content of the files in `expected`. The `older` side gets older timestamps. */
 async function merge(from: Files, to: Files, expected: Files, older: 'from' | 'to' = 'to'): Promise<Files> {
   await using laptop = await Laptop.create()
   const directories = { from: await laptop.project(from), to: await laptop.project(to) }
@@ -30,8 +30,8 @@ async function merge(from: Files, to: Files, expected: Files, older: 'from' | 't
   return Object.fromEntries(await Promise.all(names.map(read)))
 }
 
-describe('merging the data of two instances', () => {
-  test('adds platforms to a frozen version, and never changes one', async () => {
+describe('mergeDataDirectory', () => {
+  test('adds platforms to a frozen version, but never changes an existing digest', async () => {
     const to = { ...cached('1.0.0', { linux_amd64: 'a' }), ...cached('2.0.0', { linux_amd64: 'b' }) }
     const grown = cached('1.0.0', { linux_amd64: 'a', linux_arm64: 'c' })
     const from = { ...grown, ...cached('2.0.0', { linux_amd64: 'replaced', linux_arm64: 'd' }) }
@@ -48,7 +48,7 @@ describe('merging the data of two instances', () => {
     expect(await merge(from, to, { ...from, ...to }, 'from')).toEqual(to)
   })
 
-  test('leaves a directory of another format alone', async () => {
+  test('does not merge into a data directory of another format version', async () => {
     const from = { 'blobs/sha256/ab/cd': '' }
     expect(await merge(from, { format: '2\n' }, from)).toEqual({})
   })

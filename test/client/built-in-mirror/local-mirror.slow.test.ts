@@ -68,7 +68,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     return laptop
   }
 
-  test('is shared by 20 runs at once, which cause one download', async () => {
+  test('is shared by 20 concurrent runs, which cause only one download', async () => {
     await using laptop = await configured()
     // Each git module costs a run several more processes.
     const files = Array.from({ length: 20 }, (_, index) => (index < 4 ? EVERYTHING : WIDGET))
@@ -131,7 +131,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect((await laptop.exec(init, { cwd: await laptop.project(GADGET), env: OTHER_PROXY })).code).toBe(1)
   })
 
-  test('completes a download although its process is killed halfway, and a job although it is stopped', async () => {
+  test('completes a job even if the mirror is stopped first, and killed in mid-download', async () => {
     await using laptop = await configured()
     const resume = await startJob(laptop, init, { cwd: await laptop.project(WIDGET) })
     expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
@@ -154,7 +154,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   })
 
   test.runIf(hasContainers && hasPrograms('ip'))(
-    'serves containers that overlap, also one without a network, and loses nothing when they end',
+    'serves concurrent containers, even one without a network, and keeps their items when they end',
     async () => {
       await using laptop = await configured()
       const run = async (prefix: string[], files: Record<string, string>) =>
@@ -181,7 +181,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     await laptop.terramirror(['local', 'stop'], { env })
   })
 
-  test('stays out of a data directory that a server has locked', async () => {
+  test('does not write to a data directory that a server has locked', async () => {
     await using laptop = await configured()
     await mkdir(laptop.cache, { recursive: true, mode: 0o700 })
     const lock = JSON.stringify({ pid: 1, hostname: 'elsewhere', since: '', token: '' })
@@ -190,7 +190,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await readdir(join(laptop.cache, 'mirror'))).toEqual(['lock'])
   })
 
-  test('keeps the items and pins of a cache that others can write to, in a private subdirectory', async () => {
+  test('moves the items and pins of a world-writable cache to a private subdirectory', async () => {
     await using laptop = await configured()
     await laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget@1.0.0`, '--pin', 'base'])
     await laptop.terramirror(['local', 'stop'])
@@ -227,7 +227,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await readdir(laptop.cache)).toEqual([PRIVATE])
   })
 
-  test('warm --strict fails over a program only if it is named or configured', async () => {
+  test('warm --strict fails for an unavailable program only if it is named or configured', async () => {
     await using laptop = await configured()
     // The laptop's proxy is closed, so the exact version cannot be fetched.
     const cwd = await laptop.project({ ...GADGET, '.terraform-version': 'latest:^1.9', '.opentofu-version': '1.8.0' })
@@ -240,7 +240,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect((await warm()).code).toBe(1)
   })
 
-  test('names the variable for a cache that it cannot use', async () => {
+  test('suggests TERRAMIRROR_CACHE_DIR if the cache directory is unusable', async () => {
     await using laptop = await Laptop.create()
     const rejected = (text: string) => ({ stderr: expect.stringMatching(new RegExp(`${text}.*TERRAMIRROR_CACHE_DIR`)) })
     await mkdir(laptop.cache, { recursive: true })
@@ -266,7 +266,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await listProcesses(laptop)).toEqual([String(pid)])
   })
 
-  test('says why it does not start', async () => {
+  test('reports the invalid setting that prevents it from starting', async () => {
     await using laptop = await Laptop.create()
     await laptop.write({ '.config/terramirror/config.yaml': 'listen: { port: 80 }\n' })
     expect(await laptop.exec(['true'])).toMatchObject({

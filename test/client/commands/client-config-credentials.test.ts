@@ -9,29 +9,32 @@ function run(line: string, token = '') {
   return runCommand(['client-config', ...line.split(' ')], { TERRAMIRROR_TOKEN: token })
 }
 
-test('--token without a value takes the variable, or prints a placeholder and says so', async () => {
+test('--token without a value uses TERRAMIRROR_TOKEN, or prints a placeholder with a notice', async () => {
   const { stdout, stderr } = await run('--token')
   expect(stdout).toContain('credentials "localhost:8443" {\n  token = "YOUR_TOKEN"\n}')
   expect(stderr).toContain('YOUR_TOKEN is a placeholder')
   expect(await run('--token', 'abc\n')).toEqual({ code: 0, stdout: stdout.replaceAll('YOUR_TOKEN', 'abc'), stderr: '' })
 })
 
-test.each(['--door both', '--job pod --token'])('%s never prints the token of the environment', async (line) => {
-  expect(await run(line, 'planted')).toEqual(await run(line))
-})
+test.each(['--door both', '--job pod --token'])(
+  'client-config %s never prints the token from the environment',
+  async (line) => {
+    expect(await run(line, 'planted')).toEqual(await run(line))
+  },
+)
 
-test('a token is under the name of an origin only with its host block and a warning', async () => {
+test('a credentials block for an origin is printed only with its host block and a warning', async () => {
   expect((await run('--token --direct')).stdout).not.toContain('credentials "registry')
   expect((await run('--token --door host')).stdout).toMatch(
     /host "(registry.terraform.io)" \{[^#]*# Keep this .* is sent to \1\.\ncredentials "\1"/,
   )
 })
 
-test('the label is spelled as clients want it', async () => {
+test('the host of a credentials block is printed in Unicode, without the default port', async () => {
   expect((await run('--token --base-url https://xn--bcher-kva.example:443/')).stdout).toContain('"bücher.example" {')
 })
 
-test('a configuration that the mirror would refuse comes with a hint', async () => {
+test('client-config suggests --token if the mirror denies anonymous clients', async () => {
   expect((await run('--set auth.anonymous=refuse')).stderr).toContain('add --token')
 })
 
@@ -48,7 +51,7 @@ test('--jwt selects the audience of the jobs, not that of the login', async () =
   expect(result).toMatchObject({ code: 0, stdout: expect.stringContaining('for-ci') })
 })
 
-test('a job expands nothing but its token, into a private folder', async () => {
+test('a generated CI job expands only its token, and writes the file to a private directory', async () => {
   await using folder = await makeTempFolder()
   const url = 'https://mirror.example.com/$(pwd)/$PATH/'
   const [script] = parse((await run(`--job gitlab --token --base-url ${url}`)).stdout).init.script
@@ -66,7 +69,7 @@ test.each([
   ['--jwt', 'only jobs have a JWT'],
   ['--jwt --token --job pod', 'cannot be used with'],
   ['--job pod --git github', 'use --git pod'],
-])('%s is wrong use', async (line, reason) => {
+])('client-config %s is a usage error', async (line, reason) => {
   const result = await run(line)
   expect(result).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(reason) })
   expect(result.stderr).not.toContain('planted')

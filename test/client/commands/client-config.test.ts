@@ -57,11 +57,11 @@ describe('terramirror client-config', () => {
     })
   })
 
-  test('takes the client, the door, direct, and the origins of the configuration', async () => {
+  test('applies --for, --door, --direct and the configured origins', async () => {
     const origins = ['--set', 'origins={registry.acme.example: {}, registry.opentofu.org: {}}']
     const { stdout } = await run('--for', 'tofu', '--door', 'both', '--direct', ...origins)
-    for (const piece of ['trust_all_hashes', 'direct {', 'host "registry.acme.example" {']) {
-      expect(stdout).toContain(piece)
+    for (const fragment of ['trust_all_hashes', 'direct {', 'host "registry.acme.example" {']) {
+      expect(stdout).toContain(fragment)
     }
     expect(stdout).not.toContain('registry.terraform.io')
   })
@@ -80,7 +80,7 @@ describe('terramirror client-config', () => {
     [['--base-url', 'https://mirror.example/providers/'], 'ends with providers/'],
     [['--door', 'host', '--base-url', 'https://u:secret@m.example/'], 'reject a user and password in host blocks'],
     [['--set', 'listen.tls=off'], 'give --base-url, or set publicUrl'],
-  ])('%j is wrong use: exit code 2, nothing on stdout, and the reason without any password', async (args, reason) => {
+  ])('%j is a usage error with exit code 2, empty stdout and no password in the message', async (args, reason) => {
     const { code, stdout, stderr } = await run(...args)
     expect([code, stdout]).toEqual([2, ''])
     expect(stderr).toContain(reason)

@@ -93,7 +93,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       },
     )
 
-    test('does not prepare what the other client has locked in its own registry', async () => {
+    test('does not prepare providers that the other client locked from its own registry', async () => {
       const [other, host] = name === 'tofu' ? ['terraform', 'terraform.io'] : ['tofu', 'opentofu.org']
       const entry = `\nprovider "registry.${host}/hashicorp/gone" {\n  version = "1.0.0"\n}\n`
       const run = await compare([name, 'init'], {
@@ -102,12 +102,12 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(run).toMatchObject({ code: 0, summary: expect.not.stringContaining('hashicorp/gone') })
     })
 
-    test('fails in the same way', async () => {
+    test('a failing init gives the same output and files with and without exec', async () => {
       const files = { 'broken.tf': 'module "m" {}\n', [LOCK_FILE]: lock.replace(/.*h1:.*\n/, '') }
       expect((await compare([name, 'init'], files)).code).toBe(1)
     })
 
-    test.runIf(hasPrograms('terragrunt'))('gets a Terragrunt input with a hyphen', async () => {
+    test.runIf(hasPrograms('terragrunt'))('receives a Terragrunt input whose name has a hyphen', async () => {
       const cwd = await laptop.project({
         'main.tf': WITH_INPUT,
         'terragrunt.hcl': 'inputs = {\n  instance-count = 3\n}\n',
@@ -157,14 +157,14 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(run).toMatchObject({ code: 0, directConnections: 0 })
     })
 
-    test('uses the mirror when a provisioner starts it', async () => {
+    test('uses the mirror when a provisioner runs init', async () => {
       const provisioner = `resource "terraform_data" "a" {\n  provisioner "local-exec" {\n    command = "${name} -chdir=inner init"\n  }\n}\n`
       const cwd = await laptop.project({ 'main.tf': provisioner, 'inner/main.tf': MAIN })
       const env = { https_proxy: 'http://127.0.0.1:1' }
       expect((await laptop.exec([name, 'apply', '-auto-approve'], { cwd, env })).code).toBe(0)
     })
 
-    test('is reported if it bypasses the mirror', async () => {
+    test('the summary reports a client that bypasses the mirror', async () => {
       const wrapper = `#!/bin/sh\nTF_CLI_CONFIG_FILE=/dev/null exec "${client.program}" "$@"\n`
       const cwd = await laptop.project({ 'main.tf': MAIN, [name]: wrapper })
       await finish(laptop.start(['chmod', '+x', name], { cwd }))

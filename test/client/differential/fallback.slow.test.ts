@@ -19,7 +19,7 @@ const callModule = (name: string) => moduleCalls({ m: { source: `${HOST}/acme/${
 const mayGoDirect = async (mirror: TestMirror, address: string) =>
   (await mirror.ask(`/v1/client/direct?address=${address}&version=1.0.0`)).json().allowed
 
-describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch under exec', () => {
+describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin", () => {
   let world: World
 
   beforeAll(async () => {
@@ -45,12 +45,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
     ['an in-house origin', { origins: { 'own.example.test': { filesystem: './none' } } }, 'own.example.test'],
     ['a sealed mirror', { mode: 'sealed' }],
     ['a policy', { policy: { modules: { exclude: [`${HOST}/acme/*/*`] } } }],
-  ])('may not come from the origin with %s', async (_, config, host = HOST) => {
+  ])('the mirror denies a direct download from the origin with %s', async (_, config, host = HOST) => {
     await using mirror = await world.stage.start(config)
     expect(await mayGoDirect(mirror, `${host}/acme/local/aws`)).toBe(false)
   })
 
-  test('may not come from the origin if it is a module whose files the mirror has seen', async () => {
+  test('the mirror denies a direct download of a module that it has fetched before', async () => {
     await world.stage.publish('seen')
     world.stage.origin.publishModule({ module: 'acme/seen/aws', version: '1.0.0', location: `${itemOf('seen')}.git` })
     await using mirror = await world.stage.start({ origins: { [HOST]: { token: TOKEN } } })
@@ -79,14 +79,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       return await world.compare(laptop, init, { cwd, env, observe })
     }
 
-    test('comes from the origin: a provider without room, and a module with an unsupported source', async () => {
+    test("exec downloads from the origin if the mirror has no space or cannot fetch a module's source", async () => {
       const { code, summary } = await compare(WIDGET + callModule('local'))
       expect(code).toBe(0)
       expect(summary).toContain(`${HOST}/acme/widget (the mirror failed with STORAGE_FULL)`)
       expect(summary).toContain(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
     })
 
-    test('does not come from the origin if the mirror does not agree', async () => {
+    test('exec does not fall back to the origin unless the mirror allows it', async () => {
       await using strict = await world.stage.start({ origins: { [HOST]: { token: TOKEN, allowedHosts: [] } } })
       await using other = await world.addUser(client)
       await other.use(strict)
@@ -99,7 +99,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       })
     })
 
-    test("is fetched by the built-in mirror with the client's token", async () => {
+    test("the built-in mirror fetches a private provider with the client's registry token", async () => {
       await laptop.configureBuiltIn(world.stage.origin)
       expect(await compare(WIDGET, { TERRAMIRROR_URL: '' })).toMatchObject({
         code: 0,

@@ -35,7 +35,7 @@ const CREDENTIALS: Readonly<Record<string, readonly Setting[]>> = {
   'a helper': [['credential.helper', '!echo username=oauth2; echo password=git-token; :']],
 }
 /** Shell commands that put the settings where git finds them. */
-const PLACES: Readonly<Record<string, (settings: readonly Setting[]) => string>> = {
+const SETTING_LOCATIONS: Readonly<Record<string, (settings: readonly Setting[]) => string>> = {
   'a file': (settings) =>
     `export GIT_CONFIG_GLOBAL=$PWD/config; ${settings.map(([key, value]) => `git config --global '${key}' '${value}'`).join('; ')}`,
   variables: (settings) =>
@@ -109,11 +109,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     return world.compare(laptop, ['sh', '-ec', `${script}; ${name} get -no-color`], { cwd, observe })
   }
 
-  const places = fc.sample(fc.constantFrom(...Object.keys(PLACES)), { numRuns: 5 })
-  test.each(Object.keys(CREDENTIALS).map((way, index) => [way, places[index] ?? '']))(
+  const locations = fc.sample(fc.constantFrom(...Object.keys(SETTING_LOCATIONS)), { numRuns: 5 })
+  test.each(Object.keys(CREDENTIALS).map((way, index) => [way, locations[index] ?? '']))(
     'clones a private module and submodule with %s in %s, and a public one through the mirror',
-    async (way, place) => {
-      const script = PLACES[place]?.(CREDENTIALS[way] ?? []) ?? ''
+    async (way, location) => {
+      const script = SETTING_LOCATIONS[location]?.(CREDENTIALS[way] ?? []) ?? ''
       const { code, observed, summary } = await compareModules(await callModules('open', 'private', 'mixed'), script)
       expect({ code, private: observed.filter((text) => text === '# private').length }).toEqual({ code: 0, private: 2 })
       expect(summary).toMatch(
@@ -122,25 +122,25 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     },
   )
 
-  test("follows the user's rule to a fork, and says so", async () => {
-    const script = PLACES.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]]) ?? ''
+  test("follows the user's insteadOf rule to a fork, and reports the bypass", async () => {
+    const script = SETTING_LOCATIONS.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]]) ?? ''
     const { observed, summary } = await compareModules(await callModules('open'), script)
     expect(observed).toContain('# live')
     expect(summary).toContain(`Bypassed the mirror: ${HOST}/git/acme/open`)
   })
 
-  test('follows a rule that applies only in some directories', async () => {
-    const include = PLACES['a file']?.([['includeIf.gitdir:.terraform/.path', 'work']])
+  test('follows an insteadOf rule in a conditional include', async () => {
+    const include = SETTING_LOCATIONS['a file']?.([['includeIf.gitdir:.terraform/.path', 'work']])
     const script = `${include}; git config --file work url.${BASE}/live.insteadOf ${BASE}/open`
     expect((await compareModules(await callModules('open'), script)).observed).toContain('# live')
   })
 
   test('clones a nested private submodule through the proxy', async () => {
-    const script = PLACES.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
+    const script = SETTING_LOCATIONS.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
     expect((await compareModules(await callModules('deep'), script)).observed).toContain('# private')
   })
 
-  test('clones a repository whose name no mirror accepts from its host', async () => {
+  test("clones directly from the host if the mirror cannot serve the repository's name", async () => {
     world.stage.origin.serveGit('acme/.github', { path: live.path })
     const run = await laptop.exec(['git', 'clone', `${BASE}/.github.git`], { cwd: await callModules() })
     expect(run).toMatchObject({ code: 0, summary: expect.stringContaining('acme/.github.git (a mirror cannot serve') })
@@ -162,7 +162,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect((await laptop.exec(['git', 'ls-remote', `${BASE}/live.git`])).stderr).toContain('only branches and tags')
   })
 
-  test("fetches a module's other refs by a pattern", async () => {
+  test("fetches a module's pull request refs with a wildcard refspec", async () => {
     live.git('update-ref', 'refs/pull/3/head', 'HEAD')
     const git = 'git -C .terraform/modules/live'
     const script = `${name} get >&2; ${git} fetch -q origin '+refs/pull/*:refs/pr/*'; ${git} for-each-ref refs/pr`
@@ -170,7 +170,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect((await world.compare(laptop, ['sh', '-ec', script], options)).stdout).toContain('refs/pr/3/head')
   })
 
-  test('steps aside if git may not use http', async () => {
+  test('bypasses the mirror if GIT_ALLOW_PROTOCOL excludes http', async () => {
     const { code, summary } = await compareModules(await callModules('open'), 'export GIT_ALLOW_PROTOCOL=https:ssh')
     expect({ code, summary }).toEqual({ code: 0, summary: expect.stringContaining('Bypassed the mirror') })
   })
@@ -230,12 +230,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   })
 
   test("clones a registry module with the user's credentials if the mirror has none", async () => {
-    const script = PLACES.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
+    const script = SETTING_LOCATIONS.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
     const { code, summary } = await compareModules(await callRegistryModule('private'), script)
     expect({ code, summary }).toEqual({ code: 0, summary: expect.stringContaining(`mirror: ${HOST}/acme/private/aws`) })
   })
 
-  test('does not fetch what the policy denies', async () => {
+  test('does not fetch a repository that the policy denies', async () => {
     expect((await laptop.exec([name, 'get'], { cwd: await callModules('banned') })).code).toBe(1)
   })
 
@@ -261,7 +261,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect(await laptop.exec(command, { cwd: await callModules('open'), env })).toMatchObject({ code: 0 })
   })
 
-  describe('after a script has reset the PATH', () => {
+  describe('git in a script that has reset the PATH', () => {
     /** Compares the output of a script, in which `get` downloads the modules and prints their files. */
     function compareScript(cwd: string, script: string) {
       const { PATH = '' } = laptop.env
@@ -274,7 +274,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       const cwd = await laptop.project({
         'main.tf': moduleCalls({ outer: { source: `git::${BASE}/outer.git?ref=main` } }),
       })
-      const script = `export NO_PROXY=.corp.example http_proxy=http://127.0.0.1:1; ${PLACES.variables?.([['safe.directory', '*']])}
+      const script = `export NO_PROXY=.corp.example http_proxy=http://127.0.0.1:1; ${SETTING_LOCATIONS.variables?.([['safe.directory', '*']])}
         get; git -C .terraform/modules/outer pull -q`
       expect(await compareScript(cwd, script)).toMatchObject({
         code: 0,
@@ -287,13 +287,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       'clones a private submodule with %s',
       async (way) => {
         const settings = CREDENTIALS[way] ?? []
-        const run = await compareScript(await callModules('mixed'), `${PLACES['a file']?.(settings)}; get`)
+        const run = await compareScript(await callModules('mixed'), `${SETTING_LOCATIONS['a file']?.(settings)}; get`)
         expect(run).toMatchObject({ code: 0, observed: '# private# mixed' })
       },
     )
 
     test.each(['GIT_SSH=~/ssh', `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
-      'uses %s for what the mirror lacks',
+      'uses %s for a private repository that the mirror cannot fetch',
       async (variable) => {
         const source = (each: string) => ({ source: `git::ssh://git@${HOST}/git/acme/${each}.git` })
         const cwd = await laptop.project({
@@ -308,13 +308,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
-    test("follows the user's rule to a directory", async () => {
-      const rule = PLACES.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]])
+    test("follows the user's insteadOf rule to a local directory", async () => {
+      const rule = SETTING_LOCATIONS.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]])
       expect((await compareScript(await callModules('open'), `${rule}; get`)).observed).toBe('# live')
     })
 
     test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
-      'pushes and fetches other refs at the host: %s',
+      'pushes and fetches pull request refs directly at the host: %s',
       async (url) => {
         const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terraform/modules/own; cd .terraform/modules/own
         git push -q origin HEAD:refs/pull/2/head; git fetch -q origin pull/2/head; git push -q origin :refs/pull/2/head
@@ -323,7 +323,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
-    test('steps aside if git may not use http', async () => {
+    test('still clones a module if GIT_ALLOW_PROTOCOL excludes http', async () => {
       const run = await compareScript(await callModules('open'), 'export GIT_ALLOW_PROTOCOL=https:ssh; get')
       expect(run).toMatchObject({ code: 0, observed: '# open' })
     })
@@ -355,7 +355,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect(run).toMatchObject({ code: 0, observed: expect.stringContaining('refs/a/b') })
     })
 
-    test('reads local repositories and bundles, but not for a submodule', async () => {
+    test('clones local repositories and bundles, except where git forbids that for submodules', async () => {
       const script = `git -C ${live.path} bundle create -q "$PWD/bundle" --all
         for url in ${live.path} file://${live.path} bundle; do
           GIT_PROTOCOL_FROM_USER=0 git clone $url .terraform/modules/a || echo forbidden
@@ -365,7 +365,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect(run).toMatchObject({ code: 0, observed: expect.stringContaining('forbidden\n# live') })
     })
 
-    test("leaves a hook's own repository alone, and does not call itself for a remote without a URL", async () => {
+    test("ignores a hook's own repository, and does not loop on a remote without a URL", async () => {
       const script = `for each in .terraform/modules/a/own .terragrunt-cache/a/b/own; do git init -q $each; git -C $each remote; done
         git init -q .terraform/modules/b; timeout 20 git -C .terraform/modules/b remote-ssh origin origin || echo $?`
       const run = await laptop.exec(['env', `PATH=${laptop.env.PATH}`, 'sh', '-c', script], {
@@ -380,7 +380,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect(await laptop.exec(command, { env: { TMPDIR: tmpdir() } })).toMatchObject({ code: 0 })
     })
 
-    test('does not fetch what the policy denies', async () => {
+    test('does not fetch a repository that the policy denies', async () => {
       const { PATH = '' } = laptop.env
       const run = await laptop.exec(['env', `PATH=${PATH}`, name, 'get'], {
         cwd: await callModules('banned'),
@@ -389,20 +389,20 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     })
   })
 
-  test('updates a module from another directory, and by a pattern, on a runner that reaches only the mirror', async () => {
+  test('fetches and pulls a module with git -C on a runner that reaches only the mirror', async () => {
     const git = 'GIT_ALLOW_PROTOCOL=http:https git -c a.b=c -C .terraform/modules/open'
     const script = `${name} get; ${git} fetch origin '+refs/*:refs/all/*'; ${git} pull origin main`
     const options = { cwd: await callModules('open'), env: { https_proxy: 'http://127.0.0.1:1' } }
     expect(await laptop.exec(['sh', '-ec', script], options)).toMatchObject({ code: 0 })
   })
 
-  test("keeps the caller's git -c settings when it takes back its own", async () => {
+  test("keeps the caller's git -c settings when the shim removes its own", async () => {
     const env = { GIT_CONFIG_PARAMETERS: "'a.earlier=1'" }
     const script = `GIT_CONFIG_PARAMETERS="$GIT_CONFIG_PARAMETERS 'a.later=2'" git config --get-regexp '^(a|includeif)\\.'`
     expect((await laptop.exec(['sh', '-c', script], { env })).stdout).toBe('a.earlier 1\na.later 2\n')
   })
 
-  test("shows the host's URL inside a module, also to a provisioner", async () => {
+  test("shows a module's original remote URL, also to a provisioner", async () => {
     const show = 'git -C .terraform/modules/open remote get-url origin'
     const cwd = await callModules('open')
     await laptop.write(
@@ -414,7 +414,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect(stdout.match(/http\S+open\.git/g)).toEqual([`${BASE}/open.git`, `${BASE}/open.git`])
   })
 
-  test('serves modules without shims too', async () => {
+  test('fetches modules through the mirror even if shims cannot be used', async () => {
     await laptop.write({ 'a:b/.keep': '' })
     const env = { TMPDIR: join(laptop.home, 'a:b'), https_proxy: 'http://127.0.0.1:1' }
     const script = `git init -q && git remote add origin ${BASE}/live.git && ${name} get >&2 && git remote get-url origin`
@@ -427,7 +427,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   })
 
   test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
-    "leaves the user's repository alone: %s",
+    "behaves as it does without exec in the user's own repository: %s",
     async (url) => {
       const cwd = await laptop.project({ 'README.md': '' })
       const git = 'git -C repository'

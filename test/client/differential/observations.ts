@@ -3,7 +3,7 @@ import { lstat, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LOCK_FILE, type Run } from '../laptop.ts'
 
-/** Each file below a directory with its mode and content. Of a git directory, only the settings and the commit count. */
+/** Each file below a directory, with its mode and content. In a git directory, only `config` and `HEAD` count. */
 export async function listFiles(directory: string): Promise<Record<string, string>> {
   const names = (await readdir(directory, { recursive: true })).filter(
     (name) => !/\.git\/(?!config$|HEAD$)|\.lock$|\.terragrunt-(?:source|module)-\w+$/.test(name),

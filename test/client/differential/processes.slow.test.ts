@@ -111,7 +111,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect(descriptors).toMatch(/^3 .*log\n9 pipe:\[\]\n(?:.*\n)*42 \/dev\/null\n/)
   })
 
-  test.each(['plan', 'init'])("gets make's job server for %s", async (target) => {
+  test.each(['plan', 'init'])("inherits make's jobserver pipe for %s", async (target) => {
     expect((await compare(['make', '-j2', target], { wrapper: [] })).descriptors).toMatch(/pipe/)
   })
 
@@ -123,7 +123,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect((await compare(command, { wrapper })).signals).toMatch(/[13579bdf]\n$/)
   })
 
-  test('is the same behind the launcher of the offline package, wherever that is', async () => {
+  test("keeps its environment behind the offline package's launcher, even at an unusual path", async () => {
     const root = join(laptop.root, 'label=linux x64')
     for (const [link, target] of [
       ['node/bin/node', process.execPath],
@@ -138,7 +138,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect(await readFile(LAUNCHER, 'utf8')).toContain(RUN_UNCHANGED)
   })
 
-  test('is the same if Terramirror restarts itself with its own Node.js', async () => {
+  test('keeps its environment if Terramirror restarts with its bundled Node.js', async () => {
     const old =
       'data:text/javascript,process.connected||Object.defineProperty(process.versions,"node",{value:"20.0.0"})'
     await compare(['terraform', 'init'], { program: [process.execPath, '--import', old, MAIN] })
@@ -149,7 +149,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     ...findPrograms('busybox')
       .slice(0, 1)
       .map((program) => [program, 'sh']),
-  ])('keeps its variables if sh is %s', async (...shell) => {
+  ])('keeps a variable with a hyphen in its name if sh is %s', async (...shell) => {
     const script = `${RUN_UNCHANGED}\nterramirror_run`
     const { stdout, stderr } = await finish(laptop.start([...shell, '-c', script], { env: { 'a-b': "c'd" } }))
     expect({ lines: stdout.split('\n'), stderr }).toEqual({ lines: expect.arrayContaining(["a-b=c'd"]), stderr: '' })
@@ -160,7 +160,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect(await laptop.exec(['env', 'tofu', 'plan'], { env })).toMatchObject({ code: 2, stdout: 'output\n' })
   })
 
-  test('is not called back forever by a version manager that searches the PATH', async () => {
+  test('a version manager that searches the PATH does not loop with the shim', async () => {
     const others = '$(echo "$PATH" | tr : "\\n" | grep -v /manager | paste -sd:)'
     const manager = `#!/bin/sh\nexec "$(PATH=${others}; command -v tofu)" "$@"\n`
     const directory = await laptop.project({ 'manager/tofu': manager })
@@ -180,7 +180,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     })
   })
 
-  test("keeps a registry's other services if the user has a token for it", async () => {
+  test("exec keeps a registry's other services if the user has a token for it", async () => {
     const { origin } = world.stage
     origin.page(HOST, '/.well-known/terraform.json', {
       status: 302,
@@ -211,23 +211,26 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
       { target: 'process', wrapper: [] },
       { target: 'process group', wrapper: [] },
       { target: 'process group', wrapper: ['setsid'] },
-    ])('each signal to the $target arrives exactly once $wrapper', async ({ target, wrapper }) => {
-      const { pid, lines, closed } = await start(wrapper)
-      process.kill(target === 'process' ? pid : -pid, 'SIGINT')
-      expect((await lines.next()).value).toBe('SIGINT')
-      for (const signal of target === 'process' ? ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM'] : []) {
-        process.kill(pid, signal)
-        expect((await lines.next()).value).toBe(signal)
-      }
-      // Signals are handled in order, so a repetition would come before this one.
-      process.kill(pid, 'SIGTERM')
-      expect(await Array.fromAsync(lines)).toEqual([])
-      expect(await closed).toEqual([7, null])
-    })
+    ])(
+      'each signal to the $target reaches the command exactly once, with the wrapper $wrapper',
+      async ({ target, wrapper }) => {
+        const { pid, lines, closed } = await start(wrapper)
+        process.kill(target === 'process' ? pid : -pid, 'SIGINT')
+        expect((await lines.next()).value).toBe('SIGINT')
+        for (const signal of target === 'process' ? ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM'] : []) {
+          process.kill(pid, signal)
+          expect((await lines.next()).value).toBe(signal)
+        }
+        // Signals are handled in order, so a repetition would come before this one.
+        process.kill(pid, 'SIGTERM')
+        expect(await Array.fromAsync(lines)).toEqual([])
+        expect(await closed).toEqual([7, null])
+      },
+    )
 
     test('killing exec kills the command', async () => {
       const { pid, lines, closed } = await start()
-      // The answer shows that exec is watching.
+      // The output shows that exec is handling signals.
       process.kill(pid, 'SIGUSR2')
       await lines.next()
       process.kill(pid, 'SIGKILL')
@@ -242,7 +245,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     { args: ['touch', 'ran', '--version'], says: '' },
     { args: ['touch', 'ran', '--help'], says: '' },
     { args: ['--'], says: 'missing required argument' },
-  ])('exits with 1 if it does not start the command: $args $env', async ({ args, env = {}, says }) => {
+  ])('exec exits with 1 if it does not start the command: $args $env', async ({ args, env = {}, says }) => {
     expect(await laptop.terramirror(['exec', ...args], { env })).toMatchObject({
       code: 1,
       stderr: expect.stringContaining(says),
@@ -250,7 +253,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect(existsSync(join(laptop.home, 'ran'))).toBe(false)
   })
 
-  test('rejects an argument that it would change', async () => {
+  test('exec rejects an argument that is not valid UTF-8', async () => {
     const command = ['sh', '-c', '"$@" "$(printf "\\351")"', 'sh', ...PROGRAM, 'exec', '--', 'echo']
     expect(await finish(laptop.start(command))).toMatchObject({ code: 1, stdout: '' })
   })

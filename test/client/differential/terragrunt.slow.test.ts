@@ -100,13 +100,16 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
       { ...PLAIN, 'bin/terraform': '#!/bin/sh\nexec tofu "$@"\n' },
     ],
     ['a nested exec', TOFU, [...PROGRAM, 'exec', '--', 'env', ...INIT], PLAIN],
-  ])('come through the mirror from the default registry of %s', async (_, registry, command, files) => {
-    const run = await compare(command, files)
-    expect(run).toMatchObject({ code: 0, directConnections: 0, texts: expect.arrayContaining([`# ${registry}`]) })
-    expect(run.summary).toMatch(/^(?:1 cache hit, 0 downloads|0 cache hits, 1 download) through \S+$/)
-  })
+  ])(
+    'a tfr:/// module comes through the mirror from the default registry of %s',
+    async (_, registry, command, files) => {
+      const run = await compare(command, files)
+      expect(run).toMatchObject({ code: 0, directConnections: 0, texts: expect.arrayContaining([`# ${registry}`]) })
+      expect(run.summary).toMatch(/^(?:1 cache hit, 0 downloads|0 cache hits, 1 download) through \S+$/)
+    },
+  )
 
-  test('are recorded, and denied by the policy', async () => {
+  test('tfr:/// modules appear in --record, and the policy applies to them', async () => {
     const cwd = await laptop.project(PLAIN)
     await laptop.exec(INIT, { cwd, flags: ['--record', 'used.txt'], env: { https_proxy: 'http://127.0.0.1:1' } })
     expect(await readFile(join(cwd, 'used.txt'), 'utf8')).toContain(`module ${TOFU}/acme/net/aws 1.0.0\n`)
@@ -121,7 +124,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
   test.each([
     ['TG_TF_REGISTRY_TOKEN', { TG_TF_REGISTRY_TOKEN: TOKEN }],
     ['a credentials block', { TF_CLI_CONFIG_FILE: 'own.tfrc', TG_TF_REGISTRY_TOKEN: 'for-another-registry' }],
-  ])("come from the user's own registry with %s if the mirror cannot fetch them", async (_, env) => {
+  ])("a tfr:/// module that the mirror cannot fetch comes from the user's registry, using %s", async (_, env) => {
     const files = {
       'terragrunt.hcl': unit('tfr:///acme/local/aws?version=1.0.0'),
       'own.tfrc': `credentials "${HOST}" {\n  token = "${TOKEN}"\n}\n`,
@@ -132,14 +135,14 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     })
   })
 
-  test("are fetched by the built-in mirror with the user's token", async () => {
+  test("the built-in mirror fetches a private tfr:/// module with the user's token", async () => {
     await laptop.configureBuiltIn(world.stage.origin)
     const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
     const { code, summary } = await compare(INIT, PLAIN, env)
     expect({ code, summary }).toEqual({ code: 0, summary: '0 cache hits, 1 download through the built-in mirror' })
   })
 
-  test("do not make Terragrunt's provider cache send a token to an origin", async () => {
+  test("no token from Terragrunt's provider cache reaches an origin", async () => {
     const { origin } = world.stage
     await laptop.configureBuiltIn(origin)
     const cwd = await laptop.project({ 'terragrunt.hcl': '', 'main.tf': requireProviders({ other: '1.0.0' }) })
@@ -152,7 +155,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
   test.each([
     ['SSL_CERT_FILE', {}],
     ['SSL_CERT_DIR', { SSL_CERT_FILE: undefined, SSL_CERT_DIR: '../home' }],
-  ])('with a host keep their token and the CA in %s, and are named', async (_, env) => {
+  ])('a tfr://HOST/ source keeps its token and the CA in %s, and is reported as a bypass', async (_, env) => {
     const files = { 'terragrunt.hcl': unit(`tfr://${HOST}/acme/net/aws?version=1.0.0`) }
     expect(await compare(INIT, files, { ...env, TG_TF_REGISTRY_TOKEN: TOKEN })).toMatchObject({
       code: 0,
@@ -160,7 +163,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     })
   })
 
-  test('are left alone and named if a command chooses the client', async () => {
+  test('tfr:/// sources bypass the mirror and are reported if run_cmd chooses the client', async () => {
     const files = { 'terragrunt.hcl': `terraform_binary = run_cmd("echo", "terraform")\n${unit()}` }
     expect(await compare(INIT, files)).toMatchObject({
       texts: expect.arrayContaining([`# ${TERRAFORM}`]),
@@ -182,14 +185,14 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
       { 'terragrunt.hcl': `inputs = { host = get_env("TG_TF_DEFAULT_REGISTRY_HOST", "") }\n${unit()}` },
       'a unit reads',
     ],
-  ])('are left alone and named with %s', async (_, command, files, reason) => {
+  ])('tfr:/// sources bypass the mirror and are reported with %s', async (_, command, files, reason) => {
     expect(await compare(command, files)).toMatchObject({
       code: 0,
       summary: expect.stringContaining(`tfr:/// (${reason}`),
     })
   })
 
-  test("come through the mirror with Terragrunt's provider cache, unless that would change the lock file", async () => {
+  test('tfr:/// sources use the mirror with the provider cache, unless the lock file would change', async () => {
     const env = { TG_PROVIDER_CACHE: '1' }
     expect(await compare(INIT, PLAIN, env)).toMatchObject({ code: 0, summary: expect.not.stringMatching(/ypassed/) })
     const versions =
@@ -199,7 +202,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     expect(summary).toContain('tfr:/// (the provider cache would lock other constraints')
   })
 
-  test('come through the mirror for an exec in a hook, which inherits the registry', async () => {
+  test('an exec in a Terragrunt hook inherits the registry, and uses the mirror', async () => {
     const command = JSON.stringify([...PROGRAM, 'exec', '--', ...INIT, '--working-dir', 'inner'])
     const hook = `terraform {\n  before_hook "inner" {\n    commands = ["init"]\n    execute = ${command}\n  }\n}\n`
     const cwd = await laptop.project({ 'terragrunt.hcl': hook, 'main.tf': '', 'inner/terragrunt.hcl': unit() })
@@ -208,13 +211,13 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     expect(stderr).toMatch(/1 cache hit|1 download/)
   })
 
-  test('get their Git LFS files', async () => {
+  test('a tfr:/// module gets its Git LFS files', async () => {
     const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo; terragrunt init'
     const files = { 'terragrunt.hcl': unit('tfr:///acme/large/aws?version=1.0.0') }
     expect((await compare(['sh', '-ec', script], files)).texts).toContain(ARCHIVE)
   })
 
-  test('are served only to Terragrunt, which a version manager may look up again', async () => {
+  test('only Terragrunt, even behind a version manager, gets the loopback registry and its token', async () => {
     const cwd = await laptop.project({
       'manager/terragrunt': `#!/bin/sh\nPATH=$(echo "$PATH" | sed "s|$PWD/manager:|$PWD/real:|") exec terragrunt\n`,
       'real/terragrunt': `#!/bin/sh\ncurl -s --noproxy '*' -w '%{http_code}' "https://$TG_TF_DEFAULT_REGISTRY_HOST/.well-known/terraform.json"\n`,
