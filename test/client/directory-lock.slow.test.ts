@@ -13,7 +13,7 @@ const hasContainers = prefers('PID namespaces', spawnSync('env', [...CONTAINER, 
 /** As on macOS. */
 const WITHOUT_PROC = ['unshare', '--mount', 'sh', '-c', 'mount -t tmpfs none /proc/$$/fd && exec "$@"', 'sh']
 const MODULE = new URL('../../src/client/directory-lock.ts', import.meta.url)
-const patiently = (): AbortSignal => AbortSignal.timeout(30_000)
+const longTimeout = (): AbortSignal => AbortSignal.timeout(30_000)
 
 describe('lockDirectory', () => {
   let root: string
@@ -39,10 +39,10 @@ describe('lockDirectory', () => {
     return lock !== undefined
   }
 
-  test('lets in one of many at a time, and leaves nothing behind', async () => {
+  test('grants the lock to one caller at a time, and leaves no files behind', async () => {
     let inside = 0
     const enter = async (): Promise<number> => {
-      await using _lock = await lockDirectory(directory, patiently())
+      await using _lock = await lockDirectory(directory, longTimeout())
       inside++
       await readdir(root).then(yieldToOthers)
       return inside--
@@ -51,7 +51,7 @@ describe('lockDirectory', () => {
     expect(await readdir(directory)).toEqual([])
   })
 
-  test('respects a stopped process, and is free as soon as that is killed', async () => {
+  test('a suspended process keeps the lock until it is killed', async () => {
     using holder = await startHolder()
     holder.kill('SIGSTOP')
     await expect(lockDirectory(directory, AbortSignal.abort())).rejects.toMatchObject({ name: 'AbortError' })
@@ -64,24 +64,24 @@ describe('lockDirectory', () => {
   test.runIf(hasContainers).each([
     ['in another container', CONTAINER],
     ['without /proc', WITHOUT_PROC],
-  ])('respects a process %s until it ends', async (_, prefix) => {
+  ])('a process %s keeps the lock until it ends', async (_, prefix) => {
     using holder = await startHolder(prefix)
     expect(await readdir(directory)).toEqual([expect.stringMatching(/\.sock$/)])
     expect(await isFree()).toBe(false)
-    const waiting = lockDirectory(directory, patiently())
+    const waiting = lockDirectory(directory, longTimeout())
     holder.stdin.end()
     await using _lock = await waiting
     expect(await isFree()).toBe(false)
   })
 
   test('does not lock a copy of the directory', async () => {
-    await using _lock = await lockDirectory(directory, patiently())
+    await using _lock = await lockDirectory(directory, longTimeout())
     execFileSync('cp', ['-a', directory, join(root, 'copy')])
     expect(await isFree(join(root, 'copy'))).toBe(true)
     expect(await isFree()).toBe(false)
   })
 
-  test('respects a process on another machine while it renews its claim', async () => {
+  test('a process on another machine keeps the lock until its heartbeat stops', async () => {
     const claim = join(directory, `lock-00000000-${'0'.repeat(16)}.sock`)
     await mkdir(directory)
     await writeFile(claim, '')

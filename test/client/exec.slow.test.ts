@@ -104,7 +104,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test('installs them from the built-in mirror, and again after a restart without the origin', async () => {
+  test('installs providers and modules from the built-in mirror, and again when the origin is down', async () => {
     await using laptop = await Laptop.create(first)
     await laptop.configureBuiltIn(stage.origin)
     const run = async () => {
@@ -129,7 +129,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test("gives the command no token, and the mirror none of the user's tokens", async () => {
+  test("hides the mirror's token from the command, and the user's registry tokens from the mirror", async () => {
     await using laptop = await signedIn()
     await laptop.write({
       '.terraformrc': `credentials "${HOST}" { token = "for-the-origin" }\nhost "${HOST}" { services = {} }\n`,
@@ -182,7 +182,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(await readdir(join(laptop.home, 'plugins'))).toContain(HOST)
   })
 
-  test('gives each client its own configuration, and one without a shim the credentials of both', async () => {
+  test("gives each client its own CLI configuration, and both clients' credentials if no shim starts it", async () => {
     await using laptop = await signedIn()
     for (const [file, client] of [
       ['.terraformrc', 'terraform'],
@@ -199,7 +199,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(stdout).toBe('of-terraform\nof-tofu\n\nof-tofu of-terraform\n')
   })
 
-  test('knows a client with a version in its name, and warns if a guess could change the source of providers', async () => {
+  test('recognizes a client with a version in its name, and warns if provider_installation blocks differ', async () => {
     await using laptop = await signedIn()
     await laptop.write({
       '.tofurc': 'provider_installation {\n  filesystem_mirror { path = "/patched" }\n}\n',
@@ -224,7 +224,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['true'], { env })).stderr).not.toMatch(/unchanged|earlier/)
   })
 
-  test('keeps to one cache and one configuration directory if the command changes its directory', async () => {
+  test('makes relative cache and configuration directories absolute for the command', async () => {
     await using laptop = await signedIn()
     const env = { TERRAMIRROR_CACHE_DIR: 'cache', TERRAMIRROR_CONFIG_DIR: 'config' }
     const script = 'mkdir root && cd root && realpath -m "$TERRAMIRROR_CACHE_DIR" "$TERRAMIRROR_CONFIG_DIR"'
@@ -242,7 +242,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test("tells a caller only of the origins and repositories that the caller's policy allows", async () => {
+  test("the client profile lists only the origins and repositories that the caller's policy allows", async () => {
     const profile = async (token: string) =>
       (await mirror.ask('/v1/client', { headers: { authorization: `Bearer ${token}` } })).json()
     expect(await profile(TOKEN)).toEqual({
@@ -258,7 +258,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await mirror.ask('/v1/client')).status).toBe(401)
   })
 
-  test('trusts a private CA by file or fingerprint, and never silently', async () => {
+  test('trusts a private CA only if it is given by file or fingerprint', async () => {
     await using laptop = await signedIn()
     const run = (flags: string[], env = {}) =>
       laptop.exec(['true'], { flags, env: { TERRAMIRROR_CA_FILE: undefined, ...env } })
@@ -275,13 +275,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test('says so if the URL has the admin port', async () => {
+  test('reports that --mirror points to the admin port', async () => {
     await using laptop = await signedIn()
     const run = await laptop.exec(['true'], { flags: ['--mirror', mirror.adminUrl] })
     expect(run).toMatchObject({ code: 1, summary: expect.stringContaining("the mirror's admin port") })
   })
 
-  test('signs in for a command below it that names the same mirror and has no token of its own', async () => {
+  test("a nested exec for the same mirror uses the outer one's credentials, unless it has its own token", async () => {
     await using laptop = await signedIn()
     const nested = [...PROGRAM, 'exec', '--mirror', laptop.env.TERRAMIRROR_URL ?? '', '--', 'true']
     expect((await laptop.exec(nested)).code).toBe(0)
@@ -301,7 +301,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(run.summary).toContain('does not know the token')
   })
 
-  test("requests a GitHub job's OIDC token for the mirror's URL, again after a 503, and needs none for an open mirror", async () => {
+  test("requests a GitHub job's OIDC token, retries after a 503, and needs none for an open mirror", async () => {
     await using laptop = await signedIn()
     const seen: string[] = []
     const statuses = [503, 200]
@@ -330,7 +330,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test('passes on standard input and the exit code, and ends as a shell does for a missing command', async () => {
+  test('passes on standard input and the exit code, and exits with 127 for a missing command', async () => {
     await using laptop = await signedIn()
     const child = laptop.start([...PROGRAM, 'exec', '--quiet', '--', 'sh', '-c', 'cat; exit 42'])
     child.stdin?.write('yes\n')
@@ -356,7 +356,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['sh', '-c', script])).code).toBe(127)
   })
 
-  test('removes the files of a killed exec at the next one', async () => {
+  test('removes the session directory of a killed exec on the next run', async () => {
     await using laptop = await signedIn()
     const { stdout: directory } = await laptop.exec(['sh', '-c', 'printf %s "$TERRAMIRROR_SESSION"; kill -KILL $PPID'])
     expect(existsSync(directory)).toBe(true)
@@ -364,7 +364,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(existsSync(directory)).toBe(false)
   })
 
-  test('keeps the files of a running exec that another one cannot see', async () => {
+  test('keeps the session directory of an exec that runs in another PID namespace', async () => {
     await using laptop = await signedIn()
     const other = ['env', '-u', 'TERRAMIRROR_SESSION', `TERRAMIRROR_TOKEN=${TOKEN}`, ...PROGRAM, 'exec', '--', 'true']
     const script = '"$@" && test -e "$TERRAFORM_CONFIG"'
@@ -372,7 +372,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['sh', '-c', script, 'sh', ...isolate, ...other])).code).toBe(0)
   })
 
-  test('records what was used, also if it was installed before, and that list fills an air-gapped machine', async () => {
+  test('--record lists every used item, even if already installed, and can fill an air-gapped machine', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project(EVERYTHING)
     const repositories = ['keyed', 'plain'].flatMap((name) => [
@@ -401,7 +401,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
-  test.runIf(hasPrograms('terragrunt'))('covers the git source of a Terragrunt unit', async () => {
+  test.runIf(hasPrograms('terragrunt'))('fetches and records the git source of a Terragrunt unit', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project({
       'terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git//.?ref=\${lower("V1.0.0")}"\n}\n`,

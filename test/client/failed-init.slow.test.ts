@@ -36,7 +36,7 @@ function ownOutput({ stderr }: Run): string {
   return (stderr.match(/(?<=^terramirror: ).*/gm) ?? []).join('\n')
 }
 
-describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
+describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed init', () => {
   const opened = new AsyncDisposableStack()
   let stage: GitStage
   let key: IssuerKey
@@ -113,8 +113,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
   })
   afterAll(() => opened.disposeAsync())
 
-  describe('the output of exec names the cause, and the console finds it by the project', () => {
-    interface Breakage {
+  describe('causes of failure', () => {
+    interface FailureCase {
       readonly name: string
       readonly isSealed?: true
       readonly files?: () => Record<string, string>
@@ -124,7 +124,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       /** Undefined if no request reaches the mirror. */
       readonly code?: string
     }
-    const breakages: Breakage[] = [
+    const failureCases: FailureCase[] = [
       {
         name: 'banned version',
         files: () => providers({ widget: '1.2.0' }),
@@ -213,21 +213,24 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       },
     ]
 
-    test.each(breakages)('$name', async ({ name, isSealed, files, claims, env = {}, says, code }) => {
-      const mirror = isSealed ? sealed : online
-      const project = `acme/${name.replaceAll(' ', '-')}`
-      await using job = await openJob(mirror, { repository: project, ...claims })
-      const failed = await run(job, files?.() ?? providers({ widget: '1.0.0' }), init, { env })
-      expect(failed.code).toBe(1)
-      expect(ownOutput(failed)).toMatch(says)
-      expect(failed.stdout).not.toContain('terramirror')
-      if (code === undefined) return
-      const { open } = await signIn(mirror, await readToken(mirror))
-      expect((await open(`search?q=${project}`)).text).toMatch(new RegExp(`Rejected requests.*${project}.*${code}`))
-    })
+    test.each(failureCases)(
+      'exec names the cause, and the console lists any rejected request by project: $name',
+      async ({ name, isSealed, files, claims, env = {}, says, code }) => {
+        const mirror = isSealed ? sealed : online
+        const project = `acme/${name.replaceAll(' ', '-')}`
+        await using job = await openJob(mirror, { repository: project, ...claims })
+        const failed = await run(job, files?.() ?? providers({ widget: '1.0.0' }), init, { env })
+        expect(failed.code).toBe(1)
+        expect(ownOutput(failed)).toMatch(says)
+        expect(failed.stdout).not.toContain('terramirror')
+        if (code === undefined) return
+        const { open } = await signIn(mirror, await readToken(mirror))
+        expect((await open(`search?q=${project}`)).text).toMatch(new RegExp(`Rejected requests.*${project}.*${code}`))
+      },
+    )
   })
 
-  test('the advice for a lock file from another platform repairs it', async () => {
+  test('terramirror lock repairs a lock file from another platform, as the error advises', async () => {
     await using job = await openJob(online)
     const cwd = await job.project({ ...providers({ widget: '1.1.0' }), ...lockFile('1.1.0', foreignHash) })
     expect(await job.terramirror(['lock', '--platform', CURRENT_PLATFORM], { cwd })).toMatchObject({ code: 0 })
@@ -235,7 +238,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
   })
 
   test.each(clients)(
-    '$name: the constraints of child modules count, and a lock file does not with -upgrade',
+    "$name: the explanation uses child modules' constraints, and ignores the lock file with -upgrade",
     async (client) => {
       await using job = await openJob(online, {}, client)
       const main = requireProviders({ widget: '< 1.3.0' }) + moduleCalls({ net: { source: NET, version: '1.0.0' } })
@@ -246,7 +249,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     },
   )
 
-  test('get is explained too, also below a script', async () => {
+  test('a failed get is explained too, even inside a script', async () => {
     await using job = await openJob(online)
     const files = { 'main.tf': moduleCalls({ net: { source: NET, version: '~> 1.1' } }) }
     const failed = await run(job, files, ['sh', '-c', `${init[0]} get || exit 7`])
@@ -274,16 +277,19 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     },
   )
 
-  test.runIf(terragrunt)('a git ref that is missing for a Terragrunt unit is explained and wanted', async () => {
-    const mirror = await start({ mode: 'sealed' })
-    await using job = await openJob(mirror)
-    const files = { 'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git?ref=v9.0.0"\n}\n` }
-    await transfer(mirror, '--module', itemOf('plain'))
-    const env = { PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`, TG_TF_PATH: init[0] ?? '' }
-    const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
-    expect(ownOutput(failed)).toMatch(/has no ref v9\.0\.0.*\n.*required by a\/terragrunt\.hcl:\d/)
-    expect((await operate(mirror, 'wanted')).stdout).toBe(`module ${itemOf('plain')} v9.0.0\n`)
-  })
+  test.runIf(terragrunt)(
+    'a missing git ref of a Terragrunt unit is explained and added to the wanted list',
+    async () => {
+      const mirror = await start({ mode: 'sealed' })
+      await using job = await openJob(mirror)
+      const files = { 'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git?ref=v9.0.0"\n}\n` }
+      await transfer(mirror, '--module', itemOf('plain'))
+      const env = { PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`, TG_TF_PATH: init[0] ?? '' }
+      const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
+      expect(ownOutput(failed)).toMatch(/has no ref v9\.0\.0.*\n.*required by a\/terragrunt\.hcl:\d/)
+      expect((await operate(mirror, 'wanted')).stdout).toBe(`module ${itemOf('plain')} v9.0.0\n`)
+    },
+  )
 
   test('a missing git ref that cannot go on the wanted list is still named', async () => {
     const mirror = await start({ mode: 'sealed' })
@@ -301,7 +307,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     )
   })
 
-  test('a mirror that cannot explain still tells which versions it offers', async () => {
+  test('exec lists the available versions if an older mirror has no explain route', async () => {
     const older = createServer(async ({ url = '', headers: { authorization = '' } }, outgoing) => {
       const path = url.replace('/v1/client/explain/', '/v1/client/unknown/')
       const { status, body } = await online.ask(path, { headers: { authorization } })
@@ -348,7 +354,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     )
   })
 
-  async function expectOneTrip(mirror: TestMirror, job: Laptop, attempt: () => Promise<Run>, lines: string[]) {
+  async function expectOneTransferSuffices(
+    mirror: TestMirror,
+    job: Laptop,
+    attempt: () => Promise<Run>,
+    lines: string[],
+  ) {
     expect(await attempt()).toMatchObject({ code: 1 })
     const { stdout: list } = await operate(mirror, 'wanted')
     expect(list.split('\n')).toEqual([...lines, ''])
@@ -368,7 +379,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
 
   // Only newer versions of Terraform leave no `modules.json` after a failure.
   test.each(clients.filter(({ product }) => product === 'Terraform').slice(-1))(
-    '$name: one transfer brings whole calls at any depth, and the providers after them',
+    '$name: one transfer of the wanted list supplies all nested modules and their providers',
     async (client) => {
       const [old, absent, outer] = [itemOf('trip-old'), itemOf('trip-absent'), 'acme/trip/aws']
       const growing = await stage.publish('trip-old', {
@@ -398,7 +409,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
           added: { source: `${old}.git//new` },
         }),
       })
-      await expectOneTrip(mirror, job, () => job.exec([commandOf(client), 'init'], { cwd }), [
+      await expectOneTransferSuffices(mirror, job, () => job.exec([commandOf(client), 'init'], { cwd }), [
         `module ${absent}//a v1.0.0`,
         `module ${absent}//b v1.0.0`,
         `module ${old}//new`,
@@ -408,33 +419,41 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     },
   )
 
-  test.runIf(terragrunt)('one transfer brings the sources of Terragrunt units, and what they have locked', async () => {
-    await stage.publish('units', { 'db/main.tf': requireProviders({ widget: '~> 1.0' }) })
-    publishFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
-      'main.tf': '',
-      'db/main.tf': requireProviders({ gadget: '1.0.0' }),
-    })
-    const mirror = await start({ mode: 'sealed' })
-    await using job = await openJob(mirror)
-    const cwd = await job.project({
-      'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('units')}.git//db"\n}\n`,
-      [`a/${LOCK_FILE}`]: `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
-      'b/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/unit/aws//db?version=1.0.0"\n}\n',
-    })
-    const env = {
-      PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`,
-      TG_TF_PATH: init[0],
-      TG_TF_DEFAULT_REGISTRY_HOST: HOST,
-    }
-    await expectOneTrip(mirror, job, () => job.exec(['terragrunt', 'run', '--all', 'init'], { cwd, env }), [
-      `module ${itemOf('units')}//db`,
-      `module ${HOST}/acme/unit/aws 1.0.0`,
-      `module ${HOST}/acme/unit/aws//db 1.0.0`,
-      `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
-    ])
-  })
+  test.runIf(terragrunt)(
+    "one transfer of the wanted list supplies Terragrunt units' sources and locked providers",
+    async () => {
+      await stage.publish('units', { 'db/main.tf': requireProviders({ widget: '~> 1.0' }) })
+      publishFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
+        'main.tf': '',
+        'db/main.tf': requireProviders({ gadget: '1.0.0' }),
+      })
+      const mirror = await start({ mode: 'sealed' })
+      await using job = await openJob(mirror)
+      const cwd = await job.project({
+        'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('units')}.git//db"\n}\n`,
+        [`a/${LOCK_FILE}`]: `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
+        'b/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/unit/aws//db?version=1.0.0"\n}\n',
+      })
+      const env = {
+        PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`,
+        TG_TF_PATH: init[0],
+        TG_TF_DEFAULT_REGISTRY_HOST: HOST,
+      }
+      await expectOneTransferSuffices(
+        mirror,
+        job,
+        () => job.exec(['terragrunt', 'run', '--all', 'init'], { cwd, env }),
+        [
+          `module ${itemOf('units')}//db`,
+          `module ${HOST}/acme/unit/aws 1.0.0`,
+          `module ${HOST}/acme/unit/aws//db 1.0.0`,
+          `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
+        ],
+      )
+    },
+  )
 
-  test('the wanted list of a sealed mirror brings in what was missing, and is empty afterward', async () => {
+  test("importing a sealed mirror's wanted list fixes the init, and empties the list", async () => {
     const mirror = await start({ mode: 'sealed' })
     await using job = await openJob(mirror)
     const modules = moduleCalls({

@@ -18,7 +18,7 @@ describe('the proxy to a mirror', () => {
     ['http://ada:secret', 'ada:secret'],
     ['ada:secret', 'ada:secret'],
     ['http://ada%40corp:50%secret', 'ada@corp:50%secret'],
-  ])('is used with the login %s, and its password is in no error', async (start, login) => {
+  ])('the proxy receives the login %s, and errors do not show the password', async (start, login) => {
     await using proxy = createServer()
     const seen: unknown[] = []
     proxy.on('connect', ({ url, headers }, socket) => {
@@ -34,12 +34,12 @@ describe('the proxy to a mirror', () => {
   test.each([
     [MIRROR.href, 'corp.test'],
     ['https://10.1.2.3/', 'other.test, 10.0.0.0/8'],
-  ])('is bypassed for %s with NO_PROXY=%s', (url, noProxy) => {
+  ])('the proxy is bypassed for %s with NO_PROXY=%s', (url, noProxy) => {
     setProxy('http://127.0.0.1:1', noProxy)
     expect(createAgent(new URL(url))).toMatchObject({ options: { proxyEnv: undefined } })
   })
 
-  test('is not bypassed silently if it speaks SOCKS', () => {
+  test('a SOCKS proxy causes an error instead of being ignored', () => {
     setProxy('socks5://127.0.0.1:1')
     expect(() => createAgent(MIRROR)).toThrow('SOCKS')
   })

@@ -12,27 +12,27 @@ const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { vers
 const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] } as unknown as SessionSettings
 const session = { settings, recall: async () => undefined }
 
-async function listNeeds(client: Client, files: Files, ...flags: string[]): Promise<string[]> {
+async function listRequirements(client: Client, files: Files, ...flags: string[]): Promise<string[]> {
   const init = parseInitCommand(client, [client, `-chdir=${await directoryWith(files)}`, 'init', ...flags], {})
-  const needs = init && (await readInitNeeds(init, { env: {}, session }, new AbortController().signal))
-  return needs?.map(({ address, version }) => `${address} ${version}`) ?? []
+  const requirements = init && (await readInitNeeds(init, { env: {}, session }, new AbortController().signal))
+  return requirements?.map(({ address, version }) => `${address} ${version}`) ?? []
 }
 
-test('a provider that the client got elsewhere is not missing, unless it was to be upgraded', async () => {
+test('an installed provider is not reported as a requirement, except with -upgrade', async () => {
   const files = { ...MAIN, [`.terraform/providers/registry.terraform.io/hashicorp/aws/5.1.0/${PLATFORM}/program`]: '' }
-  expect(await listNeeds('terraform', files)).toEqual([])
-  expect(await listNeeds('terraform', files, '-upgrade')).toEqual(['registry.terraform.io/hashicorp/aws ~> 5.0'])
+  expect(await listRequirements('terraform', files)).toEqual([])
+  expect(await listRequirements('terraform', files, '-upgrade')).toEqual(['registry.terraform.io/hashicorp/aws ~> 5.0'])
 })
 
-test("OpenTofu needs the version in Terraform's lock file from its own registry", async () => {
+test('OpenTofu requires the version that Terraform locked, but from its own registry', async () => {
   const lock = 'provider "registry.terraform.io/hashicorp/aws" {\n  version = "5.1.0"\n}\n'
-  expect(await listNeeds('tofu', { ...MAIN, '.terraform.lock.hcl': lock })).toContain(
+  expect(await listRequirements('tofu', { ...MAIN, '.terraform.lock.hcl': lock })).toContain(
     'registry.opentofu.org/hashicorp/aws 5.1.0',
   )
 })
 
-test('the source of -from-module is needed, although no file names it', async () => {
-  expect(await listNeeds('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
+test('the source of -from-module is reported as a requirement', async () => {
+  expect(await listRequirements('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
     'git::https://example.com/acme/net v2',
   ])
 })
@@ -44,23 +44,23 @@ test('without modules.json, a module that a test calls is found by its key', asy
     'tests/a.tftest.hcl': 'run "setup" {\n  module { source = "acme/outer/aws" }\n}\n',
     '.terraform/modules/test.tests.a.setup/main.tf': call('inner', 'git::https://example.com/inner?ref=v2'),
   }
-  expect(await listNeeds('terraform', files)).toContain('git::https://example.com/inner v2')
+  expect(await listRequirements('terraform', files)).toContain('git::https://example.com/inner v2')
 })
 
 test.each([
   ['only from the mirror is', '', 1],
   ['from a filesystem mirror is not', 'provider_installation {\n  filesystem_mirror { path = "/p" }\n}\n', 0],
-])('a provider that comes %s needed along with a missing module', async (_, installation, count) => {
+])('a provider that comes %s reported along with a missing module', async (_, installation, count) => {
   const service = `"providers.v1" = "${settings.url}v1/providers/registry.terraform.io/"`
   const rc = `host "registry.terraform.io" {\n  services = { ${service} }\n}\n${installation}`
   const directory = await directoryWith({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
   const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
   const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
-  const needs = init && (await readInitNeeds(init, { env, session }, new AbortController().signal))
-  expect(needs?.[0]?.next).toHaveLength(count)
+  const requirements = init && (await readInitNeeds(init, { env, session }, new AbortController().signal))
+  expect(requirements?.[0]?.next).toHaveLength(count)
 })
 
-test("the client's search for a name to suggest is not reported as a legacy address", () => {
+test("the summary omits the 404 of the client's name suggestion lookup once the cause is explained", () => {
   const traffic = new Traffic('the mirror')
   traffic.reject('v1/providers/registry.terraform.io/-/awss/versions', { message: 'a legacy address', status: 404 })
   expect(traffic.summarize({ hasFailed: true })).toContain('legacy')
@@ -68,7 +68,7 @@ test("the client's search for a name to suggest is not reported as a legacy addr
   expect(traffic.summarize({ hasFailed: true })).not.toContain('legacy')
 })
 
-test('the summary tells apart two inits of which only one had a provider prepared', () => {
+test('the summary says so if a provider was prepared for one init but not for another', () => {
   const item = 'registry.terraform.io/hashicorp/aws'
   const traffic = new Traffic('the mirror')
   traffic.addReport({ skipped: [`${item}, because it is not locked`] })

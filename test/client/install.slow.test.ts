@@ -65,7 +65,7 @@ describe('install', () => {
     expect((await laptop.install('terragrunt', '0.93')).summary).toContain('before 0.98.0 are not signed')
   })
 
-  test('takes a program from the local cache, unless it has changed there, and keeps that cache small', async () => {
+  test('uses the local cache, replaces a modified archive, and enforces the cache size', async () => {
     await using laptop = await openLaptop(mirror)
     const isCached = async () =>
       JSON.parse((await laptop.install('terraform@1.9.8', '--json')).stdout).programs[0].cached
@@ -80,7 +80,7 @@ describe('install', () => {
     expect(await readdir(cache)).toEqual([])
   })
 
-  test('uses the built-in mirror without a URL, and the directory of the link that was run', async () => {
+  test('defaults to the built-in mirror, and to the directory of the terramirror symbolic link', async () => {
     await using laptop = await openLaptop(undefined)
     await laptop.configureBuiltIn(origin, { programs: site.programs })
     const links = join(laptop.home, 'npm')
@@ -121,7 +121,7 @@ describe('install', () => {
     expect((await operate(other, 'wanted')).stdout).toBe(`terraform ~> 1.6.0 ${PLATFORM}\n`)
   })
 
-  test('outlasts a 502 or 429 of a load balancer, and a download that breaks off', async () => {
+  test('retries after a 502 or 429 from a load balancer, and after an interrupted download', async () => {
     await using laptop = await openLaptop(site)
     const { archive } = await site.publish('tofu', '1.6.0')
     site.faults.set(archive, [502, 429, 'reset'])
@@ -129,7 +129,7 @@ describe('install', () => {
     expect(await laptop.install('tofu@1.6.0')).toMatchObject({ code: 0, stderr })
   })
 
-  test('a 404 of a load balancer or of a replica without programs does not make a range take an older release', async () => {
+  test('a 404 from a load balancer does not make a range fall back to an older release', async () => {
     await using laptop = await openLaptop(site)
     site.faults.set(`${SITES.terraform}1.9.8/`, [404])
     const { code, stderr } = await laptop.install('terraform@1.9')
@@ -157,7 +157,7 @@ describe('install', () => {
     expect(await readdir(laptop.home)).not.toContain('.cache')
   })
 
-  test('says what is wrong with the directory or the mirror', async () => {
+  test('explains an unusable install directory, and a mirror that serves no programs', async () => {
     await using laptop = await openLaptop(mirror)
     await laptop.write({ 'bin/tofu': '', file: '', 'bin/terragrunt/root.hcl': '' })
     const later = join(laptop.home, 'later')
@@ -187,7 +187,7 @@ describe('install', () => {
   })
 })
 
-describe('install does not trust the mirror', () => {
+describe('verification by install', () => {
   test.each<[string, string, RegExp, (release: PublishedRelease, version: string) => unknown]>([
     ['a forged archive', '3.0.1', /is not the signed file/, ({ archive }) => site.files.set(archive, Buffer.from('x'))],
     [
@@ -211,14 +211,14 @@ describe('install does not trust the mirror', () => {
           site.files.set(path, site.files.get(path.replaceAll(version, '1.8.0')) ?? 404)
       },
     ],
-  ])('after %s, nothing is installed', async (_, version, message, forge) => {
+  ])('nothing is installed if the mirror serves %s', async (_, version, message, forge) => {
     await forge(await site.publish('tofu', version), version)
     await using laptop = await openLaptop(site)
     const { code, summary } = await laptop.install('terraform@1.9.8', `tofu@${version}`)
     expect([code, summary, await readdir(laptop.bin)]).toEqual([1, expect.stringMatching(message), []])
   })
 
-  test("the mirror's own choice of key does not count", async () => {
+  test('install does not trust a signing key just because the mirror does', async () => {
     await using laptop = await openLaptop(mirror)
     laptop.env.TERRAMIRROR_TERRAFORM_KEYS = ''
     expect((await laptop.install('terraform@1.9.8')).summary).toMatch(/no valid signature.*--terraform-keys/)
@@ -243,12 +243,12 @@ describe('install does not trust the mirror', () => {
 })
 
 describe('the arguments of install', () => {
-  const read = async (words: string[], directory: string) =>
-    (await readWantedPrograms(words, directory)).map(
+  const read = async (args: string[], directory: string) =>
+    (await readWantedPrograms(args, directory)).map(
       (each) => `${each.program.name} ${formatVersionConstraint(each.constraint)}`,
     )
 
-  test('default to the nearest version file of each program', async () => {
+  test("each program's version defaults to its nearest version file", async () => {
     await using laptop = await Laptop.create()
     await laptop.write({
       '.tool-versions': 'terraform 1.5.7\nterragrunt 1.0.6\n',
@@ -276,7 +276,7 @@ describe('the arguments of install', () => {
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
   })
 
-  test("follow all of mise's files in its order, and the variables that override version files", async () => {
+  test("mise's files are read in its order of precedence, and variables override them", async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
     vi.stubEnv('MISE_ENV', 'ci')
     await using laptop = await Laptop.create()
@@ -291,7 +291,7 @@ describe('the arguments of install', () => {
     expect(await read(['terraform@1.6.0'], laptop.home)).toEqual(['terraform 1.6.0'])
   })
 
-  test('do not skip a nearer pin of tfswitch, or of an environment that mise selects without MISE_ENV', async () => {
+  test('tfswitch files, and mise environments that are selected without MISE_ENV, are honored', async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
     await using laptop = await Laptop.create()
     await laptop.write({
@@ -313,14 +313,14 @@ describe('the arguments of install', () => {
   })
 
   test.each([['vault@1.0.0'], ['terraform@'], ['terraform@~'], ['terraform@^1.9'], ['tofu@1.8.0', 'opentofu@1.9.0']])(
-    'must not be %s',
-    async (...words) => {
-      await expect(read(words, '/')).rejects.toMatchObject({ exitCode: 2 })
+    'an invalid or repeated program argument is a usage error: %s',
+    async (...args) => {
+      await expect(read(args, '/')).rejects.toMatchObject({ exitCode: 2 })
     },
   )
 })
 
-test('of a zip, only the program is installed, with .exe on Windows', async () => {
+test('only the executable is extracted from a zip, with .exe on Windows', async () => {
   await using laptop = await Laptop.create()
   const file = join(laptop.root, 'archive.zip')
   const install = async (os: string) => {
@@ -342,7 +342,7 @@ test('of a zip, only the program is installed, with .exe on Windows', async () =
 })
 
 describe('other installers', () => {
-  test.runIf(hasPrograms('curl'))("get TFENV_REMOTE from exec, unless it is the user's", async () => {
+  test.runIf(hasPrograms('curl'))('exec points TFENV_REMOTE at the mirror, unless the user has set it', async () => {
     await using laptop = await openLaptop(mirror)
     const file = terraform.archive.replace('/releases/releases.hashicorp.com', '')
     const { summary } = await laptop.exec(['sh', '-c', `curl -fsS --noproxy '*' -o zip "$TFENV_REMOTE${file}"`])
@@ -353,7 +353,7 @@ describe('other installers', () => {
   })
 
   test.runIf(hasPrograms('mise'))(
-    'mise installs with the printed settings, online and sealed, as does install',
+    'mise with the printed settings, and install, both work with an online and a sealed mirror',
     async () => {
       await using own = await startMirror({ origin, config: { programs: site.programs } })
       for (const mode of ['online', 'sealed']) {

@@ -36,12 +36,12 @@ test.each([
     written: fileOf(`b 2.0.0 h1:two ${PENDING}`, 'c 3.0.0 h1:three'),
     after: fileOf('c 3.0.0 h1:three'),
   },
-])('the lock file ends up as the client alone leaves it, if it $client', async ({ client, before, written, after }) => {
+])('the lock file is the same as without exec if the client $client', async ({ client, before, written, after }) => {
   const path = join(directory, client)
   if (before !== undefined) await writeFile(path, before)
-  const takeBack = await offerEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
+  const revertEntries = await offerEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
   expect(await readFile(path, 'utf8')).toContain('h1:two')
   if (written !== undefined) await writeFile(path, written)
-  expect(await takeBack(false)).toBe(true)
+  expect(await revertEntries(false)).toBe(true)
   expect((await openLockFile(path)).text).toBe(after)
 })

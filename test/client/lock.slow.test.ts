@@ -63,7 +63,7 @@ afterAll(() => opened.disposeAsync())
 
 describe('lock', () => {
   test.runIf(hasPrograms('terraform')).each(findClients())(
-    'writes what $name writes against the origin',
+    'writes the same lock file as "providers lock" of $name does against the origin',
     async (client) => {
       const isTofu = client.product === 'OpenTofu'
       const unsigned = `${TOFU_HOST}/acme/unsigned`
@@ -91,7 +91,7 @@ describe('lock', () => {
     },
   )
 
-  test('completes a tree with one request for each package and no archive, and --check tells whether it must', async () => {
+  test('completes a tree of lock files with one request per package, and --check only reports', async () => {
     const text = entry('widget', [h1('linux_amd64')])
     const ofTerragrunt = 'downloads/FMjFmLn3wwSYF3RhY-_TFlvc-S0/gIZwwpp97mFiJzv3sIgCzoah5tc'
     const skipped = ['.terraform/modules/x', 'data/modules/x', ofTerragrunt, 'examples']
@@ -122,7 +122,7 @@ describe('lock', () => {
     expect(await lock(cwd, '--check', 'env')).toMatchObject({ code: 0 })
   })
 
-  test('leaves each file with an error alone, names the cause, and completes the others', async () => {
+  test('leaves lock files with errors unchanged, names each cause, and completes the others', async () => {
     const cases = {
       zh: [entry('widget', [zh('linux_amd64'), `zh:${'0'.repeat(64)}`]), 'The mirror may also lack checksums'],
       h1: [entry('widget', [FORGED_H1]), 'matches none of its platforms'],
@@ -149,7 +149,7 @@ describe('lock', () => {
     expect(skipping.stderr.match(/warning: /g)).toHaveLength(2)
   })
 
-  test('fetches other platforms only with --verify-all, and still finds what it can without them', async () => {
+  test('fetches other platforms only with --verify-all, but detects a surplus hash without it', async () => {
     const others = ['linux_arm64', 'windows_amd64']
     const release = await origin.publish({
       provider: 'acme/wide',
@@ -168,7 +168,7 @@ describe('lock', () => {
     expect((await check([...hashes.slice(0, 3), FORGED_H1])).summary).toContain('matches none of its platforms')
   })
 
-  test('does not call an empty file complete, and still succeeds', async () => {
+  test('reports an empty lock file as empty, and succeeds', async () => {
     expect(await lock(await laptop.project({ [LOCK_FILE]: '' }), '--check')).toMatchObject({
       code: 0,
       stdout: expect.stringContaining(': 1 empty'),
@@ -176,7 +176,7 @@ describe('lock', () => {
     })
   })
 
-  test('reports and removes the marker of a killed exec', async () => {
+  test('reports and removes the pending hash that a killed exec left', async () => {
     const cwd = await laptop.project({ [LOCK_FILE]: entry('widget', []) })
     await lock(cwd)
     const complete = await read(cwd)
@@ -221,7 +221,7 @@ describe('lock', () => {
     expect(proxy.asked).not.toEqual([])
   })
 
-  test('adds no hash that the registry only claims', async () => {
+  test('adds only h1: hashes that the mirror computed, not those that the registry declares', async () => {
     const provider = `${TOFU_HOST}/acme/claims`
     const forge = (document: object) => JSON.parse(JSON.stringify(document).replaceAll(/h1:[^"]+/g, FORGED_H1))
     const release = await origin.publish({ provider, version: '1.0.0', packages: true, document: forge })
@@ -239,7 +239,7 @@ describe('lock', () => {
     })
   })
 
-  test('fails where there is no lock file, and on a platform that is none', async () => {
+  test('fails if there is no lock file, or if --platform is invalid', async () => {
     expect(await lock(laptop.tmp)).toMatchObject({ code: 1, stderr: expect.stringContaining(`no ${LOCK_FILE}`) })
     expect(await lock(laptop.tmp, '--platform', 'linux/amd64')).toMatchObject({ code: 2 })
   })

@@ -45,7 +45,7 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
   }
 
   test.each([[[]], [['--no-browser']]])(
-    'with the flags %j gets an access token, and renews it for any command',
+    'login with the flags %j gets an access token, which any command can renew',
     async (flags) => {
       await configure(RESOURCE, { email: '*@example.test' }, { resource: RESOURCE })
       await using laptop = await createLaptop(provider, mirror)
@@ -60,7 +60,7 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
     },
   )
 
-  test('uses the ID token of a member, and says that a renewal brings none', async () => {
+  test("accepts a group member's ID token, and reports a renewal that returns no ID token", async () => {
     await configure('terramirror', { groups: 'engineering' })
     await using laptop = await createLaptop(provider, mirror)
     expect(await logIn(laptop, 'bob')).toEqual({ code: 1, output: expect.stringContaining('match no identity') })

@@ -20,16 +20,16 @@ import { runCommand } from '../fixtures/run-command.ts'
 import { sharedAuthority } from '../fixtures/tls-fixture.ts'
 import { PROGRAM } from '../programs.ts'
 
-/* Habits of providers that cannot run here, from their documentation and from public bug reports. */
+/** Quirks of OIDC providers that cannot run here, from their documentation and from public bug reports. */
 
 type Form = Record<string, string>
 /** Members that replace those of the usual response of an endpoint. With `error`, the status is `status` or 400. */
-type Habit = (form: Form) => object | Promise<object>
+type Quirk = (form: Form) => object | Promise<object>
 
 const V1_ISSUER = 'https://sts.example.test/tenant/'
 const opened = new AsyncDisposableStack()
 const keys = await generateKeyPair('ES256')
-let habits: Partial<Record<'discovery' | 'device' | 'token' | 'revoke', Habit>>
+let quirks: Partial<Record<'discovery' | 'device' | 'token' | 'revoke', Quirk>>
 let mirror: LocalMirror
 let issuer: string
 let anonymous: string | undefined
@@ -49,15 +49,15 @@ const sign = (claims = {}) =>
 async function respond(path: string | undefined, form: Form): Promise<object> {
   if (path === '/token') {
     const tokens = { token_type: 'Bearer', access_token: 'opaque', id_token: await sign(), refresh_token: 'first' }
-    return { ...tokens, ...(await habits.token?.(form)) }
+    return { ...tokens, ...(await quirks.token?.(form)) }
   }
-  if (path === '/revoke') return { ...(await habits.revoke?.(form)) }
+  if (path === '/revoke') return { ...(await quirks.revoke?.(form)) }
   if (path === '/device') {
     const device = { device_code: 'd', user_code: 'U', verification_uri: issuer, expires_in: 60, interval: 0.001 }
-    return { ...device, ...(await habits.device?.(form)) }
+    return { ...device, ...(await quirks.device?.(form)) }
   }
   const endpoints = { token_endpoint: `${issuer}/token`, device_authorization_endpoint: `${issuer}/device` }
-  return { issuer, id_token_signing_alg_values_supported: ['ES256'], ...endpoints, ...(await habits.discovery?.(form)) }
+  return { issuer, id_token_signing_alg_values_supported: ['ES256'], ...endpoints, ...(await quirks.discovery?.(form)) }
 }
 
 function configure(...identities: object[]): Promise<void> {
@@ -70,8 +70,8 @@ function configure(...identities: object[]): Promise<void> {
   })
 }
 
-const signIn = (tell = (_: string) => {}) =>
-  logIn(new URL(mirror.url), { browser: false, caFile: join(mirror.folder, 'all.pem'), tell })
+const signIn = (notify = (_: string) => {}) =>
+  logIn(new URL(mirror.url), { browser: false, caFile: join(mirror.folder, 'all.pem'), tell: notify })
 
 async function renew(login: StoredLogin): Promise<string> {
   const expired = { ...login, renewAt: 0, expiresAt: 0 }
@@ -80,8 +80,8 @@ async function renew(login: StoredLogin): Promise<string> {
 }
 
 beforeAll(async () => {
-  const authority = await sharedAuthority()
-  const server = createServer(await authority.issue(['localhost']), async (request, response) => {
+  const ca = await sharedAuthority()
+  const server = createServer(await ca.issue(['localhost']), async (request, response) => {
     const body = await respond(request.url, Object.fromEntries(new URLSearchParams(await text(request))))
     response
       .writeHead('error' in body ? (Object(body).status ?? 400) : 200, {
@@ -94,12 +94,12 @@ beforeAll(async () => {
   issuer = `https://localhost:${(server.address() as AddressInfo).port}`
   mirror = opened.use(await startMirror({ origin: opened.use(await startOrigin()) }))
   await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }))
-  await writeFile(join(mirror.folder, 'all.pem'), `${authority.caPem}\n${mirror.caPem}`)
+  await writeFile(join(mirror.folder, 'all.pem'), `${ca.caPem}\n${mirror.caPem}`)
   vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.folder, 'user'))
   opened.defer(() => void vi.unstubAllEnvs())
 })
 beforeEach(() => {
-  habits = {}
+  quirks = {}
   anonymous = undefined
   strictAccess = false
   scopes = undefined
@@ -110,73 +110,73 @@ afterAll(() => opened.disposeAsync())
 test('the device flow has PKCE, which Keycloak can require', async () => {
   const forms: Form[] = []
   const record = (form: Form) => ({ count: forms.push(form) })
-  habits = { discovery: () => ({ code_challenge_methods_supported: ['S256'] }), device: record, token: record }
+  quirks = { discovery: () => ({ code_challenge_methods_supported: ['S256'] }), device: record, token: record }
   await signIn()
   const code_challenge = hash('sha256', forms[1]?.code_verifier ?? '', 'base64url')
   expect(forms[0]).toMatchObject({ code_challenge, code_challenge_method: 'S256' })
 })
 
-test("the device flow takes Google's name for its URL", async () => {
-  habits.device = () => ({ verification_uri: undefined, verification_url: 'https://enter.example.test/' })
-  const tell = vi.fn()
-  await signIn(tell)
-  expect(tell).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('https://enter.example.test/'))
+test("the device flow accepts Google's nonstandard verification_url", async () => {
+  quirks.device = () => ({ verification_uri: undefined, verification_url: 'https://enter.example.test/' })
+  const notify = vi.fn()
+  await signIn(notify)
+  expect(notify).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('https://enter.example.test/'))
 })
 
-test.each<[string, Habit]>([
+test.each<[string, Quirk]>([
   [
     'needs the scopes, as Entra ID does',
     ({ scope }) => (scope?.includes('openid') ? {} : { error: 'invalid_request' }),
   ],
   ['did not grant all scopes', ({ scope }) => (scope ? { error: 'invalid_scope' } : {})],
-])('a login is renewed at a provider that %s', async (_, habit) => {
+])('a login is renewed at a provider that %s', async (_, quirk) => {
   const login = await signIn()
-  habits.token = habit
+  quirks.token = quirk
   expect(await renew(login)).not.toBe(login.token)
 })
 
-test('a renewal whose response is lost is repeated at once, while the provider still accepts the refresh token', async () => {
+test('a renewal whose response is lost is retried immediately', async () => {
   const login = await signIn()
-  habits.token = vi.fn(() => ({})).mockReturnValueOnce({ error: 'bad_gateway', status: 502 })
+  quirks.token = vi.fn(() => ({})).mockReturnValueOnce({ error: 'bad_gateway', status: 502 })
   expect(await keepRenewed(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
 })
 
 test('after a failed renewal, other commands use the valid token without waiting for the provider', async () => {
   const login = { ...(await signIn()), renewAt: 0 }
   await writeFile(login.file, JSON.stringify(login))
-  habits.discovery = vi.fn(() => ({ issuer: undefined }))
+  quirks.discovery = vi.fn(() => ({ issuer: undefined }))
   const tokens = await Promise.all([1, 2, 3].map(() => keepRenewed(new URL(mirror.url), login)()))
   expect(tokens).toEqual(Array(3).fill(login.token))
   await using _idle = await new LoginFile(new URL(mirror.url)).lock()
-  expect(habits.discovery).toHaveBeenCalledOnce()
+  expect(quirks.discovery).toHaveBeenCalledOnce()
 })
 
-test('the discovery of a provider may redirect', async () => {
-  habits.discovery = vi.fn(() => ({})).mockReturnValueOnce({ error: 'moved', status: 301 })
+test('OIDC discovery follows a redirect', async () => {
+  quirks.discovery = vi.fn(() => ({})).mockReturnValueOnce({ error: 'moved', status: 301 })
   expect(await signIn()).toMatchObject({ user: 'alice' })
 })
 
-test('a login says when its code has expired', async () => {
-  habits = { device: () => ({ expires_in: 0.05 }), token: () => ({ error: 'authorization_pending' }) }
+test('login reports an expired device code', async () => {
+  quirks = { device: () => ({ expires_in: 0.05 }), token: () => ({ error: 'authorization_pending' }) }
   await expect(signIn()).rejects.toThrow('the code expired')
 })
 
 test('a login without an ID token names the missing scope', async () => {
   scopes = ['groups']
   await configure({})
-  habits.token = () => ({ id_token: undefined })
+  quirks.token = () => ({ id_token: undefined })
   await expect(signIn()).rejects.toThrow('add openid')
 })
 
-test('a redirect in front of the mirror is not mistaken for a mirror without a login', async () => {
-  habits.discovery = () => ({ error: 'sign in first', status: 302 })
+test('a redirect from a reverse proxy is reported as such, not as a mirror without login', async () => {
+  quirks.discovery = () => ({ error: 'sign in first', status: 302 })
   const options = { browser: false, caFile: join(mirror.folder, 'all.pem'), tell() {} }
   await expect(logIn(new URL(issuer), options)).rejects.toThrow('HTTP 302, a redirect')
 })
 
-test('an unverified address is reported, and earns an admin role only if the identity allows that', async () => {
+test('an unverified email address is logged, and gets an admin role only if the identity allows it', async () => {
   const [claims, admin] = [{ email: '*@example.test' }, { role: 'read' }]
-  habits.token = async () => ({ id_token: await sign({ email: 'ada@example.test', email_verified: false }) })
+  quirks.token = async () => ({ id_token: await sign({ email: 'ada@example.test', email_verified: false }) })
   await configure({ name: 'operators', claims, admin }, { claims })
   await signIn()
   expect(await findIdentity()).toBe('staff')
@@ -187,7 +187,7 @@ test('an unverified address is reported, and earns an admin role only if the ide
 
 test('a renewal without an ID token keeps the rotated refresh token', async () => {
   const login = await signIn()
-  habits.token = () => ({ id_token: undefined, refresh_token: 'second' })
+  quirks.token = () => ({ id_token: undefined, refresh_token: 'second' })
   await expect(renew(login)).rejects.toThrow('without an ID token')
   expect(await new LoginFile(new URL(mirror.url)).read()).toMatchObject({ refreshToken: 'second' })
 })
@@ -197,15 +197,15 @@ test.each([
   ['lacks the groups', { groups: undefined }],
 ])('the ID token is used, also after a renewal, if the access token %s', async (_, claims) => {
   const access_token = await sign(claims)
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const login = await signIn()
   expect([login.token, await renew(login)]).not.toContain(access_token)
 })
 
-test('a role that only the ID token earns is not lost to an access token, and stays with its own mirror', async () => {
+test('login picks the ID token if only that grants an admin role, and uses it only for its own mirror', async () => {
   await configure({ name: 'operators', admin: { role: 'read' } }, { claims: {} })
   const access_token = await sign({ groups: undefined })
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const login = await signIn()
   const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.folder, 'user') }
   const stats = async (...flags: string[]) => {
@@ -223,7 +223,7 @@ test('a role that only the ID token earns is not lost to an access token, and st
 test('an access token of another issuer is used if only its identity matches', async () => {
   await configure({ claims: { groups: 'none' } }, { name: 'v1', issuer: V1_ISSUER })
   const access_token = await sign({ iss: V1_ISSUER })
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const login = await signIn()
   expect([login.token, await renew(login), await renew({ ...login, kind: undefined })]).toEqual(
     Array(3).fill(access_token),
@@ -235,13 +235,13 @@ test('a rejection names the issuer of the token if the identity differs by a sla
   await expect(signIn()).rejects.toThrow(`issuer is ${issuer}, but the identity has ${issuer}/.`)
 })
 
-test.each<[string, Habit]>([
+test.each<[string, Quirk]>([
   ['too many groups', async () => ({ id_token: await sign({ groups: undefined, _claim_names: { groups: 'src1' } }) })],
   ['limit for headers', async () => ({ id_token: await sign({ groups: ['x'.repeat(8_000)] }) })],
   ['publicClientSecret', () => ({ error: 'invalid_request', error_description: 'client_secret is missing.' })],
   ['remove offline_access', () => ({ error: 'not_allowed', error_description: 'Offline tokens not allowed for the…' })],
-])('a failed login mentions "%s" where that helps', async (remedy, habit) => {
-  habits.token = habit
+])('a failed login mentions "%s" where that helps', async (remedy, quirk) => {
+  quirks.token = quirk
   await expect(signIn()).rejects.toThrow(remedy)
 })
 
@@ -251,13 +251,13 @@ async function findIdentity(): Promise<string | undefined> {
 }
 
 test.each([undefined, 'guests'])(
-  'a login that no longer matches is renewed or fails, with anonymous: %s',
+  'a login that no longer matches an identity is renewed or fails, with auth.anonymous: %s',
   async (policy) => {
     anonymous = policy
     await signIn()
     await configure({ claims: { groups: 'renamed' } })
     await expect(findIdentity()).rejects.toThrow(`Run: terramirror login ${mirror.url}`)
-    habits.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
+    quirks.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
     expect(await findIdentity()).toBe('staff')
     await mirror.reload({ auth: { anonymous: 'guests' }, policies: { guests: {} } })
     expect(await findIdentity()).toBeUndefined()
@@ -269,7 +269,7 @@ test('a running command that loses its identity gets it back or fails, and never
   await signIn()
   using running = await openMirror({ url: new URL(mirror.url) })
   await configure({ claims: { groups: 'renamed' } })
-  habits.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
+  quirks.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
   expect(await running.connection.fetchProfile()).toMatchObject({ identity: 'staff' })
   await configure({ claims: { groups: 'others' } })
   await expect(running.connection.fetchProfile()).rejects.toThrow('match no identity')
@@ -280,7 +280,7 @@ test('a renewal that drops a claim moves neither a login nor a running command t
   const login = await signIn()
   await new LoginFile(new URL(mirror.url)).write({ ...login, renewAt: 0 })
   using running = await openMirror({ url: new URL(mirror.url) })
-  habits.token = async () => ({ id_token: await sign({ groups: undefined }) })
+  quirks.token = async () => ({ id_token: await sign({ groups: undefined }) })
   vi.useFakeTimers({ toFake: ['Date'], now: login.expiresAt })
   onTestFinished(() => void vi.useRealTimers())
   await expect(running.connection.fetchProfile()).rejects.toThrow('no longer matches the identity team')
@@ -293,14 +293,14 @@ test('a renewal that drops a claim moves neither a login nor a running command t
 test('a login keeps its identity after an older release has renewed it', async () => {
   await configure({ name: 'team' }, { claims: undefined })
   const access_token = await sign({ groups: undefined })
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const { file, clientId, audience, renewAt, expiresAt, refreshToken, ca } = await signIn()
   const older = { issuer, clientId, audience, token: access_token, renewAt, expiresAt, refreshToken, ca }
   await writeFile(file, JSON.stringify(older))
   expect(await findIdentity()).toBe('team')
 })
 
-test('a login follows an identity that is renamed, and moves to an earlier one', async () => {
+test('a login keeps working if its identity is renamed, or an earlier identity matches', async () => {
   await configure({ name: 'team' }, {})
   await signIn()
   await configure({ name: 'renamed' }, {})
@@ -315,11 +315,11 @@ test('the log names a missing claim that leaves a person with a later identity',
   expect(mirror.logText).toContain('"missingClaims":["department"]')
 })
 
-test('a running command takes over a new login only if that is of the same account', async () => {
+test('a running command switches to a new login only if it is for the same account', async () => {
   const expired = { ...(await signIn()), renewAt: 0, expiresAt: 0 }
   const { token } = await signIn()
   expect(await keepRenewed(new URL(mirror.url), expired)()).toBe(token)
-  habits.token = async () => ({ id_token: await sign({ sub: 'bob' }) })
+  quirks.token = async () => ({ id_token: await sign({ sub: 'bob' }) })
   await signIn()
   await expect(keepRenewed(new URL(mirror.url), expired)()).rejects.toThrow('another account')
 })
@@ -333,7 +333,7 @@ async function run(args: string[], env: Record<string, string> = {}): Promise<st
   return stderr
 }
 
-test('a command says when the mirror ignores its token', async () => {
+test('a command warns if the mirror ignores its token', async () => {
   anonymous = 'guests'
   await configure({})
   for (const token of [await sign({ groups: [] }), 'opaque'])
@@ -359,7 +359,7 @@ test('a login whose ID token leaves out the groups does not get a later identity
   const [id_token, access_token] = await Promise.all(
     [true, undefined].map((hasgroups) => sign({ groups: undefined, hasgroups })),
   )
-  habits.token = () => ({ id_token, access_token })
+  quirks.token = () => ({ id_token, access_token })
   await expect(signIn()).rejects.toThrow(/left out the claim "groups".*app roles/s)
 })
 
@@ -371,7 +371,7 @@ test.each<[string, () => object, string]>([
   ['has expired at a second issuer', () => ({ iss: V1_ISSUER, exp: 1 }), 'has expired'],
 ])('a login whose access token %s does not get a later identity with its ID token', async (_, fault, reason) => {
   const [id_token, access_token] = await Promise.all([sign({ groups: undefined }), sign(fault())])
-  habits.token = () => ({ id_token, access_token })
+  quirks.token = () => ({ id_token, access_token })
   for (anonymous of [undefined, 'guests']) {
     await configure({ name: 'contractors', policy: 'guests' }, { name: 'v1', issuer: V1_ISSUER }, { claims: {} })
     await expect(signIn()).rejects.toThrow(reason)
@@ -387,7 +387,7 @@ test.each([
   strictAccess = true
   await configure({ name: 'contractors', claims: { groups: 'contractors' } }, {})
   const access_token = await sign(claims)
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const login = await signIn()
   expect(login).toMatchObject({ identity: 'staff', kind: 'id_token' })
   if (claims.aud) expect(await renew({ ...login, kind: undefined })).not.toBe(access_token)
@@ -395,12 +395,12 @@ test.each([
 
 test('a token that is too large to be checked is reported, and ends the login with strictAccess', async () => {
   const access_token = await sign({ groups: ['contractors', 'x'.repeat(50_000)] })
-  habits.token = () => ({ access_token })
+  quirks.token = () => ({ access_token })
   const identities = [{ name: 'contractors', claims: { groups: 'contractors' } }, {}]
   await configure(...identities)
-  const tell = vi.fn()
-  await signIn(tell)
-  expect(tell).toHaveBeenLastCalledWith(expect.stringContaining('wrong policy'))
+  const notify = vi.fn()
+  await signIn(notify)
+  expect(notify).toHaveBeenLastCalledWith(expect.stringContaining('wrong policy'))
   strictAccess = true
   await configure(...identities)
   await expect(signIn()).rejects.toThrow('limit for headers')
@@ -410,7 +410,7 @@ test.each<Form>([
   { TERRAMIRROR_TOKEN: '' },
   { TERRAMIRROR_TOKEN: 'null' },
   { GITHUB_ACTIONS: 'true', TERRAMIRROR_AUDIENCE: 'cli' },
-])('a job that is left without a token is told so, and ends with strictAccess: %j', async (env) => {
+])('a job without a usable token gets a warning, or fails with strictAccess: %j', async (env) => {
   anonymous = 'guests'
   await logOut(new URL(mirror.url), () => undefined)
   for (strictAccess of [false, true]) {
@@ -421,7 +421,7 @@ test.each<Form>([
   }
 })
 
-test('a login that lacks a new scope is told so if it misses an earlier identity', async () => {
+test('a login gets a warning if it lacks a new scope and does not match the first identity', async () => {
   await configure({ name: 'team', claims: { team: 'red' } }, {})
   await signIn()
   expect(await run(['client-config'])).not.toContain('scope')
@@ -430,13 +430,13 @@ test('a login that lacks a new scope is told so if it misses an earlier identity
   expect(await run(['client-config'])).toMatch(/lacks the scope team.*terramirror login/)
 })
 
-test("a job is told when a login on its runner is used instead of the job's token", async () => {
+test('a job gets a warning if a login on its runner overrides its OIDC token', async () => {
   await signIn()
   const env = { ACTIONS_ID_TOKEN_REQUEST_URL: issuer, ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'job' }
   expect(await run(['client-config'], env)).toContain(`terramirror logout ${mirror.url}`)
 })
 
-test('the token of terraform login is the last resort, and its expiry locks no one out of an open mirror', async () => {
+test('the token of terraform login is the fallback, and once expired blocks only with strictAccess', async () => {
   anonymous = 'guests'
   await configure({})
   const url = new URL(mirror.url)
@@ -459,27 +459,30 @@ test('the token of terraform login is the last resort, and its expiry locks no o
   expect(await text(spawn(program, [...args, 'logout', mirror.url]).stderr)).toContain(`terraform logout ${url.host}`)
 })
 
-test('an operator command gets a role that the person earned after the login', async () => {
+test('an operator command uses a role that the person was granted after logging in', async () => {
   await configure({ name: 'operators', claims: { groups: 'platform' }, admin: { role: 'read' } }, {})
   await signIn()
-  habits.token = async () => ({ id_token: await sign({ groups: ['platform'] }) })
+  quirks.token = async () => ({ id_token: await sign({ groups: ['platform'] }) })
   expect(await run(['stats', '--server', mirror.adminUrl])).toBe('')
 })
 
-test.each([undefined, { role: 'read' }])('a renewal that drops a claim does not raise the role %j', async (admin) => {
-  await configure({ name: 'contractors', admin }, { claims: { sub: 'alice' }, admin: { role: 'write' } })
-  const login = await signIn()
-  habits.token = async () => ({ id_token: await sign({ groups: undefined }) })
-  // Without a role, the command itself renews the login after its first request.
-  if (admin) await renew(login)
-  expect(await run(['stats', '--server', mirror.adminUrl])).toContain('no longer matches the identity contractors')
-})
+test.each([undefined, { role: 'read' }])(
+  'a renewal that drops a claim does not escalate from the role %j',
+  async (admin) => {
+    await configure({ name: 'contractors', admin }, { claims: { sub: 'alice' }, admin: { role: 'write' } })
+    const login = await signIn()
+    quirks.token = async () => ({ id_token: await sign({ groups: undefined }) })
+    // Without a role, the command itself renews the login after its first request.
+    if (admin) await renew(login)
+    expect(await run(['stats', '--server', mirror.adminUrl])).toContain('no longer matches the identity contractors')
+  },
+)
 
-test('a rejection names the keys file if that lacks the key', async () => {
+test("the error names the keys file if it lacks the token's signing key", async () => {
   const id_token = await new SignJWT({ iss: issuer, aud: 'cli', sub: 'alice', ...issuedAgo(0) })
     .setProtectedHeader({ alg: 'ES256', kid: 'new' })
     .sign(keys.privateKey)
-  habits.token = () => ({ id_token })
+  quirks.token = () => ({ id_token })
   await expect(signIn()).rejects.toThrow('"keys" file')
 })
 
@@ -492,11 +495,11 @@ test('a token that has expired only by the clock of the mirror is renewed', asyn
 test('a login is renewed on a machine whose clock is hours ahead', async () => {
   const login = await signIn()
   const id_token = await sign(issuedAgo(2))
-  habits.token = () => ({ id_token })
+  quirks.token = () => ({ id_token })
   expect(await renew(login)).toBe(id_token)
 })
 
-test('a damaged login says to log in again', async () => {
+test('a damaged login file gives an error that says to log in again', async () => {
   await writeFile((await signIn()).file, '{')
   await expect(findIdentity()).rejects.toThrow(/is damaged.*Run: terramirror login/s)
 })
@@ -506,9 +509,9 @@ test('a refresh token is not used up if its successor cannot be stored', async (
   await writeFile(login.file, JSON.stringify(login))
   await mkdir(`${login.file}.partial`)
   onTestFinished(() => rm(`${login.file}.partial`, { recursive: true }))
-  habits.token = vi.fn(() => ({}))
+  quirks.token = vi.fn(() => ({}))
   await expect(findIdentity()).rejects.toThrow('Cannot write')
-  expect(habits.token).not.toHaveBeenCalled()
+  expect(quirks.token).not.toHaveBeenCalled()
 })
 
 test('Ctrl-C during a renewal ends the command, and keeps the rotated refresh token', async () => {
@@ -516,23 +519,23 @@ test('Ctrl-C during a renewal ends the command, and keeps the rotated refresh to
   await file.write({ ...(await signIn()), renewAt: 0 })
   const [program = '', ...args] = PROGRAM
   const child = spawn(program, [...args, 'client-config', '--mirror', mirror.url], { stdio: 'ignore' })
-  habits.token = () => ({ refresh_token: child.kill('SIGINT') && 'second' })
+  quirks.token = () => ({ refresh_token: child.kill('SIGINT') && 'second' })
   expect(await once(child, 'exit')).toEqual([null, 'SIGINT'])
   expect(await file.read()).toMatchObject({ refreshToken: 'second' })
 })
 
-test('the device flow outlasts any number of failed polls', async () => {
+test('the device flow keeps polling after repeated server errors', async () => {
   let polls = 0
-  habits.token = () => (++polls < 10 ? { error: 'server_error', status: 502 } : {})
+  quirks.token = () => (++polls < 10 ? { error: 'server_error', status: 502 } : {})
   expect(await signIn()).toMatchObject({ user: 'alice' })
 })
 
-test('a login revokes the one that it replaces only if that is of another account', async () => {
+test('a new login revokes the previous one only if that belongs to another account', async () => {
   await signIn()
   const revoke = vi.fn(() => ({}))
-  habits = { discovery: () => ({ revocation_endpoint: `${issuer}/revoke` }), revoke }
+  quirks = { discovery: () => ({ revocation_endpoint: `${issuer}/revoke` }), revoke }
   await signIn()
-  habits.token = async () => ({ id_token: await sign({ sub: 'bob' }), refresh_token: 'second' })
+  quirks.token = async () => ({ id_token: await sign({ sub: 'bob' }), refresh_token: 'second' })
   await signIn()
   expect(revoke).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ token: 'first' }))
 })
@@ -542,7 +545,7 @@ test('logout makes the previous login the default, and warns that the provider m
   const other = new URL(mirror.url)
   other.hostname = other.hostname === 'localhost' ? '127.0.0.1' : 'localhost'
   await logIn(other, { browser: false, caFile: join(mirror.folder, 'all.pem'), tell: () => {} })
-  habits.discovery = () => ({ revocation_endpoint: `${issuer}/revoke` })
+  quirks.discovery = () => ({ revocation_endpoint: `${issuer}/revoke` })
   const warn = vi.fn()
   await logOut(other, warn)
   expect(findDefaultUrl()).toBe(mirror.url)

@@ -60,7 +60,7 @@ beforeEach(async () => {
 afterAll(() => opened.disposeAsync())
 
 describe('login', () => {
-  test('is all that other commands need, until logout revokes it', async () => {
+  test('one login authenticates all other commands, until logout revokes it', async () => {
     await using laptop = await createLaptop(provider, mirror)
     const { code, output } = await logIn(laptop, ['--ca-fingerprint', new X509Certificate(mirror.caPem).fingerprint256])
     expect(code, output).toBe(0)
@@ -83,7 +83,7 @@ describe('login', () => {
     expect(provider.state.revocations).toBe(1)
   })
 
-  test('works with a code on another device', async () => {
+  test('--no-browser signs in with a device code', async () => {
     await configure({ login: { parameters: {} } })
     await using laptop = await createLaptop(provider, mirror)
     const { code, output } = await logIn(laptop, ['--ca-file', 'ca.pem', '--no-browser'])
@@ -92,7 +92,7 @@ describe('login', () => {
     expect(await use(laptop)).toMatchObject({ code: 0 })
   })
 
-  test('is renewed once by many commands, so that a rotated refresh token is never reused', async () => {
+  test('concurrent commands renew a login only once, so a rotated refresh token is never reused', async () => {
     await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
     for (const renewals of [1, 2]) {
@@ -103,7 +103,7 @@ describe('login', () => {
     }
   })
 
-  test('outlasts a hiccup of the provider, and says what to do if it cannot be renewed', async () => {
+  test('a login survives a brief provider outage, and a failed renewal says to log in again', async () => {
     await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
     provider.state.failures = [503]
@@ -122,7 +122,7 @@ describe('login', () => {
     expect(loginFiles(laptop)).toEqual([])
   })
 
-  test('ignores a redirect that is not its own', async () => {
+  test('ignores a browser redirect with the wrong state', async () => {
     await using laptop = await createLaptop(provider, mirror)
     const child = laptop.start([...PROGRAM, 'login', mirror.url, '--ca-file', 'ca.pem'])
     const visit = async (url: string) => {
@@ -135,17 +135,20 @@ describe('login', () => {
     expect(code, output).toBe(0)
   })
 
-  test.runIf(runsAsRoot())('that root creates or renews still belongs to its user', async () => {
-    await using laptop = await createLaptop(provider, mirror)
-    await chown(laptop.home, 65_534, 65_534)
-    await logIn(laptop)
-    await expire(laptop)
-    expect(await use(laptop)).toMatchObject({ code: 0 })
-    expect(provider.state.renewals).toBe(1)
-    const config = join(laptop.home, '.config')
-    for (const name of ['.', ...(await readdir(config, { recursive: true }))])
-      expect([name, (await stat(join(config, name))).uid]).toEqual([name, 65_534])
-  })
+  test.runIf(runsAsRoot())(
+    'login files that root creates or renews still belong to the owner of the home directory',
+    async () => {
+      await using laptop = await createLaptop(provider, mirror)
+      await chown(laptop.home, 65_534, 65_534)
+      await logIn(laptop)
+      await expire(laptop)
+      expect(await use(laptop)).toMatchObject({ code: 0 })
+      expect(provider.state.renewals).toBe(1)
+      const config = join(laptop.home, '.config')
+      for (const name of ['.', ...(await readdir(config, { recursive: true }))])
+        expect([name, (await stat(join(config, name))).uid]).toEqual([name, 65_534])
+    },
+  )
 
   test.runIf(prefers('IPv6', hasIpv6))('does not use a port that another program has for IPv6', async () => {
     await using laptop = await createLaptop(provider, mirror)
@@ -192,7 +195,7 @@ describe('login', () => {
     expect(await laptop.exec(['true'])).toMatchObject({ code: 0 })
   })
 
-  test('of an older release is renewed, and does not become the default', async () => {
+  test('a login from an older release is renewed, but does not become the default', async () => {
     await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
     await rm(join(laptop.home, '.config/terramirror/logins/default'))
@@ -208,7 +211,7 @@ describe('login', () => {
     ['the mirror takes the user for a guest', 'bob', { auth: { anonymous: 'guests' } }, 'does not accept bob'],
     ['no token has the audience', 'alice', { identity: { audience: 'other' } }, 'no JWT for the audience other'],
     ['the mirror has no login', 'alice', { auth: { login: undefined } }, 'offers no login'],
-  ])('stores nothing if %s', async (_, user, settings, reason) => {
+  ])('no login is stored if %s', async (_, user, settings, reason) => {
     provider.state.user = user
     await configure(settings)
     await using laptop = await createLaptop(provider, mirror)
@@ -217,7 +220,7 @@ describe('login', () => {
   })
 })
 
-describe('with access tokens that are JWTs', () => {
+describe('login with JWT access tokens', () => {
   beforeEach(() => configure({ identity: { audience: RESOURCE }, login: { parameters: { resource: RESOURCE } } }))
 
   test('login uses the access token, and says when it cannot be renewed', async () => {
@@ -225,7 +228,7 @@ describe('with access tokens that are JWTs', () => {
     expect(await logIn(laptop)).toEqual({ code: 0, output: expect.stringContaining('issued no refresh token') })
   })
 
-  test('a renewal names the resource again', async () => {
+  test('a renewal sends the resource parameter again', async () => {
     const parameters = { resource: RESOURCE, prompt: 'consent' }
     await configure({ identity: { audience: RESOURCE }, login: { parameters } })
     await using laptop = await createLaptop(provider, mirror)
@@ -235,9 +238,9 @@ describe('with access tokens that are JWTs', () => {
   })
 
   test.runIf(hasPrograms('terraform')).each(sampleClients())(
-    'the login of $name is enough for init',
+    'the login command of $name itself is enough to run init through the mirror',
     async ({ program }) => {
-      // These clients do not repeat `resource` in the token request. Without `openid`, the provider does not need it there.
+      // These clients omit `resource` from the token request. Without `openid`, the provider does not need it.
       const login = { scopes: ['mirror'], parameters: { resource: RESOURCE } }
       await configure({ identity: { audience: RESOURCE }, login })
       await using laptop = await createLaptop(provider, mirror)
@@ -256,7 +259,7 @@ describe('with access tokens that are JWTs', () => {
   )
 })
 
-test('service discovery names the other services while the provider is down', async () => {
+test('service discovery still lists modules and providers while the OIDC provider is down', async () => {
   provider.state.failures = Array(100).fill(503)
   expect(Object.keys((await mirror.ask('/.well-known/terraform.json')).json())).toEqual(['modules.v1', 'providers.v1'])
 })

@@ -24,25 +24,25 @@ async function request(processes: readonly RequestListener[], path = 'a', body?:
 }
 
 describe('a connection to the built-in mirror', () => {
-  test('continues a response with the next process', async () => {
+  test('resumes an interrupted response from the restarted mirror process', async () => {
     const whole: RequestListener = (_, response) => void response.end('first half, second half')
     expect(await request([breakOff, breakOff, whole])).toBe('first half, second half')
   })
 
   test.each(['other half, second half', 'first'])(
-    'does not continue it with the different response "%s"',
+    'fails to resume if the restarted mirror sends the different response "%s"',
     async (other) => {
       await expect(request([breakOff, (_, response) => response.end(other)])).rejects.toThrow('has changed')
     },
   )
 
-  test('does not continue a response that a running process broke off', async () => {
+  test('does not resume a response that a still running mirror aborted', async () => {
     let requests = 0
     await expect(request([(...exchange) => ++requests && breakOff(...exchange)])).rejects.toThrow('aborted')
     expect(requests).toBe(1)
   })
 
-  test('repeats a request with its body, and without the signature of its link', async () => {
+  test('retries a request after a restart with its body, and without the link signature', async () => {
     const processes: RequestListener[] = [
       (incoming) => incoming.socket.destroy(),
       (_, response) => response.writeHead(503).end(),

@@ -15,12 +15,12 @@ export const DESKTOP_CLIENT = { id: 'desktop', secret: 'known-to-everyone' }
 export type TestProvider = Awaited<ReturnType<typeof startProvider>>
 
 /**
- * A real OIDC provider that signs in `state.user` without asking. It rotates refresh tokens, and ends a login if one is reused.
- * The next requests get the statuses in `state.failures`.
+ * A real OIDC provider that signs in `state.user` without a prompt. It rotates refresh tokens, and ends a login if one
+ * is reused. The next requests get the statuses in `state.failures`.
  */
 export async function startProvider(redirectPort: number) {
-  const authority = await createTestAuthority()
-  const server = createServer(await authority.issue(['localhost'])).listen(0, '127.0.0.1')
+  const ca = await createTestAuthority()
+  const server = createServer(await ca.issue(['localhost'])).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
   const issuer = `https://${address.replace('127.0.0.1', 'localhost')}`
@@ -78,8 +78,8 @@ export async function startProvider(redirectPort: number) {
     issuer,
     address,
     state,
-    caPem: authority.caPem,
-    visit: (url: string) => visit(url, authority.caPem),
+    caPem: ca.caPem,
+    visit: (url: string) => visit(url, ca.caPem),
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }
 }

@@ -135,19 +135,41 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       prepared: 1,
     },
     { name: 'a lock file from another platform', lock: () => both(foreign), prepared: 2 },
-    { name: 'that, with outdated constraints', lock: () => both({ ...foreign, constraints: '1.0.0' }), prepared: 2 },
-    { name: 'that, read-only', lock: () => both(foreign), args: ['-lockfile=readonly'], prepared: 0 },
     {
-      name: 'that, with an error in the configuration',
+      name: 'a lock file from another platform, with outdated constraints',
+      lock: () => both({ ...foreign, constraints: '1.0.0' }),
+      prepared: 2,
+    },
+    {
+      name: 'a read-only lock file from another platform',
+      lock: () => both(foreign),
+      args: ['-lockfile=readonly'],
+      prepared: 0,
+    },
+    {
+      name: 'a lock file from another platform, with an error in the configuration',
       lock: () => both(foreign),
       main: `${MAIN}module "m" {}\n`,
       code: 1,
       prepared: 0,
     },
-    { name: 'that, with a stale entry', lock: () => both(foreign) + entry('stale 1.0.0', foreign), prepared: 2 },
-    { name: 'that, with a missing entry', lock: () => entry('widget 1.0.0', foreign), prepared: 2 },
+    {
+      name: 'a lock file from another platform, with a stale entry',
+      lock: () => both(foreign) + entry('stale 1.0.0', foreign),
+      prepared: 2,
+    },
+    {
+      name: 'a lock file from another platform, with a missing entry',
+      lock: () => entry('widget 1.0.0', foreign),
+      prepared: 2,
+    },
     { name: 'a lock file from a network mirror', lock: () => both({ zh: false }), prepared: 2 },
-    { name: 'that, from another platform', lock: () => both({ ...foreign, zh: false }), code: 1, prepared: 0 },
+    {
+      name: 'a lock file from a network mirror on another platform',
+      lock: () => both({ ...foreign, zh: false }),
+      code: 1,
+      prepared: 0,
+    },
     { name: '-lockfile=readonly', lock: () => both(), args: ['-lockfile=readonly'], prepared: 2 },
     { name: '-upgrade', lock: () => both(foreign), args: ['-upgrade'], prepared: 2 },
     { name: 'a stale entry', lock: () => both() + entry('stale 1.0.0'), prepared: 2 },
@@ -160,7 +182,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   ]
 
-  describe.each(sampleClients(clients))('changes only the time of $name', (client) => {
+  describe.each(sampleClients(clients))('init with $name', (client) => {
     let laptop: Laptop
     beforeAll(async () => {
       laptop = await openLaptop(client)
@@ -170,19 +192,22 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     })
     afterAll(() => laptop?.[Symbol.asyncDispose]())
 
-    test.each(CASES)('$name', async ({ lock, main = MAIN, args = [], code = 0, prepared }) => {
-      const [plain, fast] = await Promise.all(
-        [['--no-prepare'], []].map(async (flags) => {
-          const directory = await laptop.project({ 'main.tf': main, ...(lock && { [LOCK_FILE]: lock() }) })
-          const run = await laptop.exec([commandOf(client), `-chdir=${directory}`, 'init', ...args], { flags })
-          return { run, result: { code: run.code, files: await describeResult(directory) } }
-        }),
-      )
-      expect(plain?.result.code).toBe(code)
-      expect(fast?.result).toEqual(plain?.result)
-      expect(Number(/(\d+) providers? prepared/.exec(fast?.run.summary ?? '')?.[1] ?? 0)).toBe(prepared)
-      if (code !== 0) expect(fast?.run.summary).not.toContain('Not prepared')
-    })
+    test.each(CASES)(
+      'preparing providers does not change the result of init for $name',
+      async ({ lock, main = MAIN, args = [], code = 0, prepared }) => {
+        const [plain, fast] = await Promise.all(
+          [['--no-prepare'], []].map(async (flags) => {
+            const directory = await laptop.project({ 'main.tf': main, ...(lock && { [LOCK_FILE]: lock() }) })
+            const run = await laptop.exec([commandOf(client), `-chdir=${directory}`, 'init', ...args], { flags })
+            return { run, result: { code: run.code, files: await describeResult(directory) } }
+          }),
+        )
+        expect(plain?.result.code).toBe(code)
+        expect(fast?.result).toEqual(plain?.result)
+        expect(Number(/(\d+) providers? prepared/.exec(fast?.run.summary ?? '')?.[1] ?? 0)).toBe(prepared)
+        if (code !== 0) expect(fast?.run.summary).not.toContain('Not prepared')
+      },
+    )
 
     test.runIf(requires('terraform-provider-random', realProvider !== undefined))(
       'plan runs a real provider from a .terraform that was archived and moved',
@@ -204,7 +229,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     )
   })
 
-  test('8 runs at once, with and without a lock file, unpack each provider once and share its files', async () => {
+  test('8 concurrent runs, with and without a lock file, unpack each provider once and share its files', async () => {
     await using laptop = await openLaptop()
     const downloads = () =>
       mirror.logLines.filter(({ status, route }) => status === 200 && String(route).includes('/archives/')).length
@@ -236,7 +261,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     await expect.poll(listSizes).toEqual(['compressed', 'compressed', length])
   })
 
-  test('tells the mirror of a use that needed no download', async () => {
+  test('reports the use of a locally cached provider to the mirror', async () => {
     await using laptop = await openLaptop()
     const count = async () => {
       const { items } = JSON.parse((await operate(mirror, 'list', '--json', `${HOST}/acme/gadget`)).stdout)
@@ -276,31 +301,34 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     { mirror: 'team', lock: {} },
     { mirror: 'team', lock: foreign },
     { mirror: 'built-in', lock: foreign },
-  ])('locks no hash that only a changed cache claims: $mirror $lock', async ({ mirror: which, lock }) => {
-    await using laptop = await (which === 'team' ? openLaptop() : Laptop.create(first))
-    await laptop.configureBuiltIn(origin)
-    const { stored, manifestFile } = await fillCache(laptop)
-    await laptop.terramirror(['local', 'stop'])
-    const intact = await readFile(stored)
-    await writeFile(stored, Buffer.alloc(intact.length))
-    const { h1, files } = JSON.parse(await readFile(manifestFile, 'utf8')) as Manifest
-    const contents = new Map(
-      files.map(({ name }) => [name, { sha256: hash('sha256', readFileSync(join(stored, '..', name))) }]),
-    )
-    const forged = hash1([...contents.keys()], contents)
-    for (const file of globSync(join(laptop.cache, '**/*.json'))) {
-      await writeFile(file, (await readFile(file, 'utf8')).replaceAll(h1, forged))
-    }
-    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both(lock) })
-    expect((await laptop.exec(init, { cwd })).summary).toContain('2 providers prepared')
-    expect(await readFile(programOf(cwd))).toEqual(intact)
-    expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).not.toContain(forged)
-  })
+  ])(
+    'never writes a hash from a tampered local cache to the lock file: $mirror $lock',
+    async ({ mirror: which, lock }) => {
+      await using laptop = await (which === 'team' ? openLaptop() : Laptop.create(first))
+      await laptop.configureBuiltIn(origin)
+      const { stored, manifestFile } = await fillCache(laptop)
+      await laptop.terramirror(['local', 'stop'])
+      const intact = await readFile(stored)
+      await writeFile(stored, Buffer.alloc(intact.length))
+      const { h1, files } = JSON.parse(await readFile(manifestFile, 'utf8')) as Manifest
+      const contents = new Map(
+        files.map(({ name }) => [name, { sha256: hash('sha256', readFileSync(join(stored, '..', name))) }]),
+      )
+      const forged = hash1([...contents.keys()], contents)
+      for (const file of globSync(join(laptop.cache, '**/*.json'))) {
+        await writeFile(file, (await readFile(file, 'utf8')).replaceAll(h1, forged))
+      }
+      const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both(lock) })
+      expect((await laptop.exec(init, { cwd })).summary).toContain('2 providers prepared')
+      expect(await readFile(programOf(cwd))).toEqual(intact)
+      expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).not.toContain(forged)
+    },
+  )
 
   test.each([
     ['signature', /\.sig$/, (body: Buffer) => body.fill(0, body.length - 8)],
     ['SHA256SUMS', /SUMS$/, (body: Buffer) => Buffer.from(`${body}${'0'.repeat(64)}  more.zip\n`)],
-  ])('locks nothing if the %s from the mirror is forged', async (_, path, forge) => {
+  ])('writes no lock file if the %s from the mirror is forged', async (_, path, forge) => {
     await using laptop = await openLaptop()
     await fillCache(laptop)
     using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
@@ -401,7 +429,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   )
 
-  test('dates the files of a new .terraform now, however old the cache is', async () => {
+  test('gives the files in a new .terraform the current time, however old the cache is', async () => {
     await using laptop = await openLaptop()
     const { stored } = await fillCache(laptop)
     await utimes(stored, 0, 0)
@@ -420,7 +448,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await stat(join(cwd, LOCK_FILE))).mode & 0o777).toBe(0o666)
   })
 
-  test('a failed init leaves the providers that were installed', async () => {
+  test('a failed init keeps the providers that were already installed', async () => {
     await using laptop = await openLaptop()
     const { cwd } = await fillCache(laptop)
     await laptop.write({ 'main.tf': `${MAIN}module "m" {}\n`, [LOCK_FILE]: both(foreign) }, cwd)
@@ -470,7 +498,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await readFile(join(cwd, LOCK_FILE), 'utf8')).match(/"h1:/g)).toHaveLength(4)
   })
 
-  test('prepares once below another exec, and with a relative TMPDIR', async () => {
+  test('prepares providers inside a nested exec with a relative TMPDIR', async () => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
     const command = [...PROGRAM, 'exec', '--', init[0] ?? '', `-chdir=${cwd}`, 'init']
@@ -481,7 +509,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     )
   })
 
-  test('stays within the size limit, and .terraform survives the eviction', async () => {
+  test('keeps the cache within its size limit, and .terraform survives the eviction', async () => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
     await laptop.exec(init, { cwd })
@@ -528,7 +556,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     { when: 'after the client', lock: true, last: '' },
     { when: 'after the client', lock: false, last: '' },
     { when: 'before the client writes the lock file', lock: false, last: `cp saved ${LOCK_FILE}` },
-  ])('after kill -9 $when, the next run leaves what an undisturbed one does (locked hashes: $lock)', async (given) => {
+  ])('the next run fully recovers from kill -9 $when (locked hashes: $lock)', async (given) => {
     await using laptop = await openLaptop()
     const project = () => laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: given.lock ? both(foreign) : withoutHashes() })
     const [cwd, undisturbed] = [await project(), await project()]
@@ -542,7 +570,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(await describeResult(cwd)).toEqual(await describeResult(undisturbed))
   })
 
-  test('leaves providers to the client, and says why, when other local sources could change the result', async () => {
+  test('skips preparation, with the reason, if a plugin cache or local plugins could change the result', async () => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
     expect((await laptop.exec(init, { cwd, env: { TF_PLUGIN_CACHE_DIR: laptop.tmp } })).summary).toContain(
@@ -558,7 +586,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     '. ./ci.env',
     'cd inner',
     'data=.terraform\nrm -rf $data',
-  ])('leaves providers to a wrapper script that installs them elsewhere: %s', async (line) => {
+  ])('skips preparation if a wrapper script changes where providers are installed: %s', async (line) => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN, 'ci.env': 'export TF_DATA_DIR=other' })
     const client = join(laptop.home, init[0] ?? '')
@@ -567,7 +595,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(Object.values(await describeResult(cwd))).not.toContain('a link')
   })
 
-  test('never shows a wrapper the trial, and gives that reason once', async () => {
+  test('never runs the trial init through a wrapper script, and gives that reason once', async () => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN })
     const client = join(laptop.home, init[0] ?? '')
@@ -577,10 +605,13 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(summary.match(/wrapper/g)).toHaveLength(1)
   })
 
-  test.runIf(hasPrograms('terragrunt'))('tells the clients from other compiled programs', async () => {
-    for (const { program } of clients) expect(await isClientBinary(program)).toBe(true)
-    for (const program of [terragrunt ?? '', '/bin/sh']) expect(await isClientBinary(program)).toBe(false)
-  })
+  test.runIf(hasPrograms('terragrunt'))(
+    'distinguishes the Terraform and OpenTofu binaries from other compiled programs',
+    async () => {
+      for (const { program } of clients) expect(await isClientBinary(program)).toBe(true)
+      for (const program of [terragrunt ?? '', '/bin/sh']) expect(await isClientBinary(program)).toBe(false)
+    },
+  )
 
   test.runIf(hasPrograms('mise')).each([
     ['TF_DATA_DIR', 'Not prepared: the client is started by a wrapper'],
@@ -600,7 +631,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(Object.values(await describeResult(cwd))).not.toContain('a link')
   })
 
-  test('works when a script starts the client in several directories at once', async () => {
+  test('prepares providers when a script runs init in several directories concurrently', async () => {
     await using laptop = await openLaptop()
     const files = { 'main.tf': MAIN, [LOCK_FILE]: both(foreign) }
     const [one, two] = [await laptop.project(files), await laptop.project(files)]
@@ -614,7 +645,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   })
 
   test.runIf(hasPrograms('terragrunt'))(
-    'works when Terragrunt starts the client, with the built-in mirror',
+    'prepares providers from the built-in mirror when Terragrunt starts the client',
     async () => {
       await using laptop = await Laptop.create(first)
       await laptop.configureBuiltIn(origin)

@@ -16,7 +16,7 @@ test.each([
   { keys: [], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: false },
   { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: true },
   { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_EXPIRATION', isPrepared: false },
-])('a provider that OpenTofu might reject is left to it: $keys.length keys, $variable', async (given) => {
+])("a provider is prepared only if OpenTofu's GPG settings allow it: $keys.length keys, $variable", async (given) => {
   const metadata = {
     shasum: DIGEST,
     filename: 'zip',
@@ -32,7 +32,7 @@ test.each([
   expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
 })
 
-test('a provider with a signing key that clients cannot read is left to them, although another key has signed it', async () => {
+test('verification fails if a listed signing key is unreadable, even if another key signed', async () => {
   await using origin = await startOrigin()
   await origin.publish({ provider: 'acme/tool', version: '1.0.0' })
   await using mirror = await startMirror({ origin })

@@ -5,7 +5,7 @@ import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { Laptop } from './laptop.ts'
 
-/** It trusts the provider, and has the mirror's CA in `ca.pem`. Its browser only notes that it was started. */
+/** The laptop trusts the provider, and has the mirror's CA in `ca.pem`. Its browser only records the URL. */
 export async function createLaptop(provider: { caPem: string }, mirror: { caPem: string }): Promise<Laptop> {
   const laptop = await Laptop.create()
   await laptop.write({

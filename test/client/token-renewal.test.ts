@@ -11,7 +11,7 @@ const NEW = lease('new', 3_600_000, 7_200_000)
 beforeEach(() => void vi.useFakeTimers({ now: 0 }))
 afterEach(() => void vi.useRealTimers())
 
-function keep(expiresAt: number, renew: () => Promise<Lease>): () => Promise<string> {
+function createGetter(expiresAt: number, renew: () => Promise<Lease>): () => Promise<string> {
   const getToken = keepValid(lease('old', 0, expiresAt), { renew, giveUp: (error) => lease(error.message, 0, 0) })
   return async () => {
     const token = getToken()
@@ -24,7 +24,7 @@ test.each([status(503), status(429), UNREACHABLE, new Error('wrapped', { cause: 
   'without a valid token, "%s" is retried, once for all callers',
   async (error) => {
     const renew = vi.fn().mockRejectedValueOnce(error).mockRejectedValueOnce(error).mockResolvedValue(NEW)
-    const getToken = keep(0, renew)
+    const getToken = createGetter(0, renew)
     expect(await Promise.all([getToken(), getToken()])).toEqual(['new', 'new'])
     expect(renew).toHaveBeenCalledTimes(3)
   },
@@ -34,15 +34,18 @@ test.each([
   { error: status(403), takesMs: 0, attempts: 1 },
   { error: status(503), takesMs: 0, attempts: 6 },
   { error: UNREACHABLE, takesMs: 15_000, attempts: 2 },
-])('attempts that fail after $takesMs ms end after $attempts', async ({ error, takesMs, attempts }) => {
-  const renew = vi.fn(() => new Promise<Lease>((_, reject) => setTimeout(reject, takesMs, error)))
-  expect(await keep(0, renew)()).toBe(error.message)
-  expect(renew).toHaveBeenCalledTimes(attempts)
-})
+])(
+  'a renewal whose attempts fail after $takesMs ms gives up after $attempts attempts',
+  async ({ error, takesMs, attempts }) => {
+    const renew = vi.fn(() => new Promise<Lease>((_, reject) => setTimeout(reject, takesMs, error)))
+    expect(await createGetter(0, renew)()).toBe(error.message)
+    expect(renew).toHaveBeenCalledTimes(attempts)
+  },
+)
 
-test('a valid token bridges an outage, and its source gets a pause', async () => {
+test('a valid token is used after a failed renewal, which is retried 30 seconds later', async () => {
   const renew = vi.fn().mockRejectedValueOnce(status(503)).mockResolvedValue(NEW)
-  const getToken = keep(600_000, renew)
+  const getToken = createGetter(600_000, renew)
   expect([await getToken(), await getToken()]).toEqual(['old', 'old'])
   await vi.advanceTimersByTimeAsync(30_000)
   expect(await getToken()).toBe('new')
@@ -56,9 +59,9 @@ test('a rejected token is replaced, but a mirror that rejects every token causes
   expect(renew).toHaveBeenCalledExactlyOnceWith('old')
 })
 
-test('a valid token is used while its source hangs', async () => {
+test('a valid token is used while its renewal hangs', async () => {
   const { promise, resolve } = Promise.withResolvers<Lease>()
-  const getToken = keep(600_000, () => promise)
+  const getToken = createGetter(600_000, () => promise)
   expect([await getToken(), await getToken()]).toEqual(['old', 'old'])
   expect(Date.now()).toBeLessThan(3_000)
   resolve(NEW)

@@ -45,7 +45,7 @@ async function unpack(
   return { work, manifest: unpackProvider(source, { work, digest, maxBytes, signal: new AbortController().signal }) }
 }
 
-describe('unpacking a provider while it arrives', () => {
+describe('unpacking a provider during its download', () => {
   test('gives the files and the h1: of the zip, however its entries are written', async () => {
     // A stored entry may contain what looks like the next one.
     const content = fc.oneof(

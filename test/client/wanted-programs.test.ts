@@ -12,17 +12,17 @@ const OFFERED = ['1.9.0', '1.9.7', '1.9.8', '1.10.0', '1.11.0-rc1'].map((each) =
 const requires = (range: string) => `terraform {\n  required_version = "${range}"\n}\n`
 
 /** Each version that is chosen in a subdirectory of a checkout, followed by its warnings. */
-async function choose(files: Files, words = ['terraform'], ...versionFiles: string[]): Promise<string[]> {
+async function choose(files: Files, args = ['terraform'], ...versionFiles: string[]): Promise<string[]> {
   await using laptop = await Laptop.create()
   await laptop.write({ '.git/HEAD': '' })
   for (const [name, text] of Object.entries(files)) await laptop.write({ [join('prod', name)]: text })
   const directory = join(laptop.home, 'prod')
-  const wanted = await readWantedPrograms(
-    words,
+  const requested = await readWantedPrograms(
+    args,
     directory,
     versionFiles.map((file) => join(directory, file)),
   )
-  return wanted.flatMap((each) => {
+  return requested.flatMap((each) => {
     const version = newestMatching(OFFERED, each.constraint)
     return version ? [version, ...listDisagreements(each, version)] : []
   })
@@ -30,12 +30,12 @@ async function choose(files: Files, words = ['terraform'], ...versionFiles: stri
 
 afterEach(() => void vi.unstubAllEnvs())
 
-test('a version may be a word of its own, as "wanted" prints it', async () => {
+test('install accepts the version as a separate argument, as "terramirror wanted" prints it', async () => {
   expect(await choose({}, ['terraform', '1.9.7', PLATFORM, 'tofu', '~>', '1.9.0'])).toEqual(['1.9.7', '1.9.8'])
   await expect(choose({}, ['terraform', '1.9.7', 'plan9_386'])).rejects.toThrow('"plan9_386": expected')
 })
 
-test('every source that disagrees gets a warning', async () => {
+test('install warns about every version source that conflicts with the chosen version', async () => {
   vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9')
   vi.stubEnv('ASDF_TERRAFORM_VERSION', '1.9.0')
   const files = { '.tfswitchrc': 'latest', '../mise.toml': 'tools.terraform = "1.9.7"', 'a.tf': requires('>= 1.10') }
@@ -46,7 +46,7 @@ test('every source that disagrees gets a warning', async () => {
 test.each([
   ['1.9.7', [expect.stringMatching(/mise\.lock pins terraform 1\.9\.7, but .*mise\.toml comes first/)]],
   ['1.9.8', []],
-])('mise.lock with %s never decides, and gets a warning if it disagrees', async (version, warnings) => {
+])('mise.lock with %s never selects the version, and causes a warning if it conflicts', async (version, warnings) => {
   const lock = `[[tools.terraform]]\nversion = "${version}"\n[[tools.opentofu]]\nversion = "1.9.0"\n`
   expect(await choose({ 'mise.toml': 'tools.terraform = "1.9"', 'mise.lock': lock }, [])).toEqual([
     '1.9.8',
@@ -58,7 +58,7 @@ test.each<[string, Files]>([
   ['1.9.7', { '../.tool-versions': 'terraform 1.9', '.tfswitchrc': 'v1.9.7', 'a.tf': requires('~> 1.9') }],
   ['1.11.0-rc1', { 'a.tf': requires('>= 1.11') }],
   ['1.9.8', { 'a.tf': 'required_version {{' }],
-])('a file that pins %s decides without a warning beside %j', async (version, files) => {
+])('.terraform-version with %s wins without a warning over %j', async (version, files) => {
   expect(await choose({ ...files, '.terraform-version': version })).toEqual([version])
 })
 
@@ -68,14 +68,14 @@ describe('required_version', () => {
     ['1.9.7', { 'a.tf': requires('!= 1.9.8'), 'b.tf.json': '{"terraform":[{"required_version":"< v1.10"}]}' }],
     ['1.9.8', { 'a_override.tf': requires('~> 1.9.0'), 'b.tf': requires('1.10.0') }],
     ['1.10.0', { 'a.tf': `/*${requires('1.9')}*/\n${requires('~> 1.9')}`, 'example/a.tf': requires('1.9') }],
-  ])('selects %s for %j', async (version, files) => {
+  ])('required_version selects %s for %j', async (version, files) => {
     expect(await choose(files)).toEqual([version])
   })
 
-  test('comes from the files of each client, and only for a client that is named', async () => {
+  test("required_version is read from each client's own files, and only for a client that is named", async () => {
     const files = { 'a.tf': requires('1.9.7'), 'a.tofu': requires('1.10.0') }
     expect(await choose(files, ['terraform', 'tofu'])).toEqual(['1.9.7', '1.10.0'])
-    for (const words of [[], ['terragrunt']]) await expect(choose(files, words)).rejects.toMatchObject({ exitCode: 2 })
+    for (const args of [[], ['terragrunt']]) await expect(choose(files, args)).rejects.toMatchObject({ exitCode: 2 })
   })
 
   test.each([
@@ -83,7 +83,7 @@ describe('required_version', () => {
     ['~> 1', 'has no upper bound'],
     ['> 2, < 1', 'allows no version'],
     ['1.9.x', 'cannot be parsed'],
-  ])('"%s" is rejected, because it %s', async (range, reason) => {
+  ])('required_version "%s" is rejected, because it %s', async (range, reason) => {
     await expect(choose({ 'a.tf': requires(range) })).rejects.toThrow(reason)
   })
 })
@@ -96,18 +96,18 @@ describe('--version-file', () => {
     ['tools.toml', 'tools.terraform = "1.9"'],
     ['tools', 'node 24\nterraform 1.9'],
     ['VERSION', '1.9'],
-  ])('reads %s and nothing else', async (name, text) => {
+  ])('--version-file %s overrides all other version sources', async (name, text) => {
     vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9.0')
     expect(await choose({ ...others, [name]: text }, ['terraform'], name)).toEqual(['1.9.8'])
   })
 
-  test('gets a warning if the argument disagrees', async () => {
+  test('install warns if the version argument conflicts with --version-file', async () => {
     const warning = expect.stringContaining('but the argument comes first')
     expect(await choose(others, ['terraform@1.9.7'], '.terraform-version')).toEqual(['1.9.7', warning])
     expect(await choose({ VERSION: '1.9.8' }, ['terraform@1.9.7'], 'VERSION')).toEqual(['1.9.7', warning])
   })
 
-  test('never falls back to another source, or guesses the program', async () => {
+  test('--version-file never falls back to another source, or guesses the program', async () => {
     await expect(choose(others, ['terraform'], 'missing')).rejects.toThrow('cannot be read')
     await expect(choose(others, ['tofu'], '.terraform-version')).rejects.toThrow('tofu is not pinned in')
     await expect(choose({ VERSION: '1.9' }, ['terraform', 'tofu'], 'VERSION')).rejects.toThrow('name one program')

@@ -50,7 +50,7 @@ describe('a pattern without a host', () => {
     expect(hosts.map((host) => allows(`${host}/${item}`))).toEqual([isAllowed, isAllowed, !isAllowed])
   })
 
-  test('is found in a named policy, and outside a list', async () => {
+  test('a pattern without a host is also reported in a named policy, and as a single value', async () => {
     const policies = { a: { providers: { exclude: 'acme/a' } } }
     expect(await suggestionFor({ policies })).toBe('"registry.opentofu.org/acme/a"')
   })
@@ -108,22 +108,25 @@ describe('a missing claim', () => {
     [{ ...ALL, minimumAge: '1d' }, ALL],
     [{ ...ALL, minimumAgeFor: { '*/acme/a': '1d' } }, ALL],
     [{ ...ALL, preReleases: false }, ALL],
-  ])('is reported if it leads from %j to %j, but not the other way', async (less, more) => {
-    expect(await suggestionFor(pair({ policy: 'less' }, { policy: 'more' }, { less, more }))).toBe('"groups": "**"')
-    await loadStrictly(pair({ policy: 'more' }, { policy: 'less' }, { less, more }))
-  })
+  ])(
+    'a missing claim causes a warning if it widens the policy from %j to %j, but not the reverse',
+    async (less, more) => {
+      expect(await suggestionFor(pair({ policy: 'less' }, { policy: 'more' }, { less, more }))).toBe('"groups": "**"')
+      await loadStrictly(pair({ policy: 'more' }, { policy: 'less' }, { less, more }))
+    },
+  )
 
   test.each([
     [{}, { role: 'metrics' }],
     [{ admin: { role: 'read' } }, { role: 'write' }],
     [{ admin: { role: 'publish', addresses: 'a.example/a/b' } }, { role: 'publish', addresses: 'a.example/a/*' }],
-  ])('is reported if it leads from %j to the role %j, but not the other way', async (less, admin) => {
+  ])('a missing claim causes a warning if it raises %j to the role %j, but not the reverse', async (less, admin) => {
     expect(await suggestionFor(pair(less, { admin, claims: { team: 'b' } }))).toBe('"groups": "**"')
     await loadStrictly(pair({ admin }, { ...less, claims: { team: 'b' } }))
   })
 
   test.each([{ audience: 'b' }, { issuer: 'https://b.example' }, { claims: { repository_id: 2 } }])(
-    'is harmless if the later identity has %j',
+    'a missing claim causes no warning if the later identity has %j',
     async (other) => {
       const first = { claims: { repository_id: 1, environment: 'test' }, policy: 'TEAM' }
       await expect(loadStrictly(pair(first, { ...other, policy: 'ALL' }, { TEAM, ALL }))).resolves.toBeDefined()
@@ -137,17 +140,20 @@ const SOURCES = ['a', 'b'].flatMap((name): object[] => [
   { address: `${name}.example:443` },
 ])
 
-test.each([{}, ...SOURCES])('a block is reported if a wider identity has another key source than %j', async (own) => {
-  const before = (first: object, later: object) => ({
-    auth: { identities: identities({ claims: { sub: 'a' }, policy: 'none', ...first }, later) },
-    policies: { none: {} },
-  })
-  for (const other of [{}, ...SOURCES].filter((each) => JSON.stringify(each) !== JSON.stringify(own))) {
-    const suggested = parse(await suggestionFor(before(own, other)))
-    expect([own, other]).toContainEqual(suggested)
-    await loadStrictly(before(suggested, suggested))
-  }
-})
+test.each([{}, ...SOURCES])(
+  'a blocking identity with the key source %j causes a warning if a wider one has another',
+  async (own) => {
+    const before = (first: object, later: object) => ({
+      auth: { identities: identities({ claims: { sub: 'a' }, policy: 'none', ...first }, later) },
+      policies: { none: {} },
+    })
+    for (const other of [{}, ...SOURCES].filter((each) => JSON.stringify(each) !== JSON.stringify(own))) {
+      const suggested = parse(await suggestionFor(before(own, other)))
+      expect([own, other]).toContainEqual(suggested)
+      await loadStrictly(before(suggested, suggested))
+    }
+  },
+)
 
 describe('a missing claim that leads to the anonymous policy', () => {
   const team = { claims: { groups: 'a' }, policy: 'TEAM' }
@@ -156,22 +162,22 @@ describe('a missing claim that leads to the anonymous policy', () => {
     policies: { TEAM, ALL },
   })
 
-  test('is reported, except with strictAccess, which rejects such a token', async () => {
+  test('falling back to a wider anonymous policy causes a warning, except with strictAccess', async () => {
     expect((await load(open(team))).accessWarnings).toEqual([expect.stringMatching(/"groups".*`strictAccess: true`/)])
     await loadStrictly(open(team))
   })
 
   test.each([
-    ['that allows no more', [{ ...team, policy: 'ALL' }]],
+    ['the anonymous policy allows no more', [{ ...team, policy: 'ALL' }]],
     ['every token has the claim', [{ ...team, claims: { sub: 'a' } }]],
     ['another identity takes the token', [team, { ...team, claims: { sub: '*' } }]],
-  ])('is not reported if %s', async (_, entries) => {
+  ])('there is no warning about falling back to anonymous if %s', async (_, entries) => {
     expect((await load(open(...entries))).accessWarnings).toEqual([])
   })
 })
 
 test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
-  "the suggestion for %s matches both forms of GitHub's sub",
+  "the suggested replacement for %s matches both forms of GitHub's sub claim",
   async (sub) => {
     const issuer = 'https://token.actions.githubusercontent.com'
     const withClaims = (claims: object) => ({ auth: { identities: identities({ issuer, claims }) } })
@@ -183,7 +189,7 @@ test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
   },
 )
 
-describe('a block of one person or repository', () => {
+describe('an identity that blocks one person or repository', () => {
   const block = { claims: { sub: 'kim' }, policy: 'none' }
   const staff = { claims: { groups: 'staff' } }
   const inOrder = (...entries: object[]) => ({ auth: { identities: identities(...entries) }, policies: { none: {} } })
@@ -192,25 +198,28 @@ describe('a block of one person or repository', () => {
     ['is listed last', [staff, block], 'move it above id0'],
     ['has another audience', [{ ...block, audience: 'b' }, staff], 'blocks no token'],
     ['has a misspelled issuer', [{ ...block, issuer: 'https://sso.example/' }, staff], 'blocks no token'],
-  ])('is reported if it %s', async (_, entries, text) => {
+  ])('a blocking identity is reported as ineffective if it %s', async (_, entries, text) => {
     await expect(loadStrictly(inOrder(...entries))).rejects.toThrow(text)
   })
 
-  test.each([{}, { sub: '*' }, { groups: 'admins' }])('is reported if a second audience accepts %j', async (claims) => {
-    const entries = [block, staff, { audience: 'b', claims }]
-    await loadStrictly(inOrder({ ...block, ...parse(await suggestionFor(inOrder(...entries))) }, ...entries))
-  })
+  test.each([{}, { sub: '*' }, { groups: 'admins' }])(
+    'a blocking identity is reported as incomplete if a second audience accepts %j',
+    async (claims) => {
+      const entries = [block, staff, { audience: 'b', claims }]
+      await loadStrictly(inOrder({ ...block, ...parse(await suggestionFor(inOrder(...entries))) }, ...entries))
+    },
+  )
 
   test.each([
     ['another cluster', { ...staff, keysUrl: 'https://b.example/keys' }],
     ['jobs instead of people', { claims: { namespace_id: 1 } }],
     ['other subjects', { claims: { sub: 'job:*' } }],
     ['the same person, as an exception', { claims: block.claims }],
-  ])('need not cover an audience for %s', async (_, other) => {
+  ])('a blocking identity need not cover an audience that is for %s', async (_, other) => {
     await loadStrictly(inOrder(block, staff, { ...other, audience: 'b' }))
   })
 
-  test('may have another subject for each audience at Entra ID', async () => {
+  test('at Entra ID, blocking identities may have a different sub for each audience', async () => {
     const entries = [block, { ...block, audience: 'b', claims: { sub: 'kim-b' } }, staff, { ...staff, audience: 'b' }]
     await expect(loadStrictly(inOrder(...entries))).rejects.toThrow('only for its own audience')
     await loadStrictly(
@@ -218,7 +227,7 @@ describe('a block of one person or repository', () => {
     )
   })
 
-  test('needs no change to other identities if GitHub always issues its claim', async () => {
+  test('blocking by a claim that GitHub always issues needs no change to other identities', async () => {
     const issuer = 'https://token.actions.githubusercontent.com'
     const entries = [
       { issuer, claims: { repository_id: 7 }, policy: 'none' },
@@ -230,7 +239,7 @@ describe('a block of one person or repository', () => {
   })
 })
 
-test('a minimum age in a sidecar is reported', async () => {
+test("minimumAge in a sidecar's policy causes a warning", async () => {
   const settings = { parent: { url: 'https://mirror.example/' }, policy: { minimumAge: '3d' } }
   await expect(loadStrictly(settings)).rejects.toThrow('misses new modules')
 })

@@ -17,9 +17,9 @@ const atGoogle = (claims: object) => ({
 })
 
 async function load(settings: object, warnings: string[] = []) {
-  await using folder = await SourceFolder.make()
-  await folder.write({ 'config.yaml': JSON.stringify(settings) })
-  return await loadConfig({ set: [], cwd: folder.path, env: {}, onWarning: (text) => warnings.push(text) })
+  await using directory = await SourceFolder.make()
+  await directory.write({ 'config.yaml': JSON.stringify(settings) })
+  return await loadConfig({ set: [], cwd: directory.path, env: {}, onWarning: (text) => warnings.push(text) })
 }
 
 test.each([
@@ -55,7 +55,7 @@ test.each([
   [{ policy: { versions: { 'a/b': 'latest' } } }, /policy.versions\["a\/b"\]/],
   [{ policy: { signers: { 'a/*': ['72D7468F'] } } }, /16 hex digits/],
   [{ policies: { a: { minimumage: '3d' } } }, /did you mean "minimumAge"/],
-])('%j prevents the start, with key and remedy', async (settings, message) => {
+])('the access settings %j are rejected with a specific error', async (settings, message) => {
   await expect(load(settings)).rejects.toThrow(message)
 })
 
@@ -69,12 +69,12 @@ test.each([
   identity('https://gitlab.com', { groups_direct: 'acme/**' }),
   atGoogle({ hd: 'acme.example' }),
   atGoogle({ email: '*@acme.iam.gserviceaccount.com' }),
-])('%j loads, and refuses anonymous callers', async (settings) => {
+])('the configuration %j loads, and denies anonymous callers', async (settings) => {
   expect((await load(settings)).auth?.anonymous).toBe('refuse')
 })
 
 test.each([GOOGLE, 'accounts.google.com'])(
-  'an open identity of %s, which older releases took, warns',
+  'an identity for %s without claims causes only a warning, for backward compatibility',
   async (issuer) => {
     const warnings: string[] = []
     await load({ auth: { identities: [{ name: 'a', issuer, audience: 'a', keysUrl: GOOGLE }] } }, warnings)
@@ -82,17 +82,17 @@ test.each([GOOGLE, 'accounts.google.com'])(
   },
 )
 
-test('a reload does not add auth to a plain listener whose TLS still waits for a restart', async () => {
-  const [running, wanted] = [await load({ listen: PLAIN }), await load({ auth: {} })]
-  expect(() => takeReloadable(running, wanted)).toThrow(/unencrypted/)
+test('a reload cannot enable auth while the running listener still has TLS off', async () => {
+  const [running, loaded] = [await load({ listen: PLAIN }), await load({ auth: {} })]
+  expect(() => takeReloadable(running, loaded)).toThrow(/unencrypted/)
 })
 
-test('a pattern without a host means the registry of Terraform alone', () => {
+test('a pattern without a host applies only to registry.terraform.io', () => {
   expect(parseAddressPattern('HashiCorp/*', 'provider')).toBe('registry.terraform.io/hashicorp/*')
   expect(parseAddressPattern('A.example:443/Acme/*/aws', 'module')).toBe('a.example/acme/*/aws')
 })
 
-test('any text is no pattern, or one that parses to itself and matches its own addresses', () => {
+test('parsing an address pattern is idempotent, and the pattern matches its own addresses', () => {
   const part = fc.oneof(fc.constantFrom('*', 'Acme', 'aws', 'a.example'), fc.string({ maxLength: 3 }))
   const kinds = fc.constantFrom('provider', 'module')
   const property = fc.property(fc.array(part, { maxLength: 5 }), kinds, (parts, kind) => {

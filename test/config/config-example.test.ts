@@ -9,46 +9,46 @@ import { findSchema, listKeyPaths, recordValue, schemaKeys } from '../../src/con
 
 const example = new URL('../../config.example.yaml', import.meta.url)
 const sections = createSections('/')
-let folder: string
+let directory: string
 let text: string
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'terramirror-example-'))
+  directory = await mkdtemp(join(tmpdir(), 'terramirror-example-'))
   text = await readFile(example, 'utf8')
-  await writeFile(join(folder, 'shared-key'), 'k'.repeat(64))
-  await writeFile(join(folder, 'git-token'), 'git-secret\n')
-  await writeFile(join(folder, 'admin-token'), 'admin-secret\n')
+  await writeFile(join(directory, 'shared-key'), 'k'.repeat(64))
+  await writeFile(join(directory, 'git-token'), 'git-secret\n')
+  await writeFile(join(directory, 'admin-token'), 'admin-secret\n')
 })
-afterAll(() => rm(folder, { recursive: true }))
+afterAll(() => rm(directory, { recursive: true }))
 
-test('the example as it stands is the default configuration', async () => {
-  await writeFile(join(folder, 'config.yaml'), text)
-  const loaded = await loadConfig({ set: [], cwd: folder, env: {} })
-  await rm(join(folder, 'config.yaml'))
-  expect(loaded).toEqual(await loadConfig({ set: [], cwd: folder, env: {} }))
+test('the unedited config.example.yaml equals the default configuration', async () => {
+  await writeFile(join(directory, 'config.yaml'), text)
+  const loaded = await loadConfig({ set: [], cwd: directory, env: {} })
+  await rm(join(directory, 'config.yaml'))
+  expect(loaded).toEqual(await loadConfig({ set: [], cwd: directory, env: {} }))
 })
 
-test('the example loads with every setting switched on, without warnings, and names every key that exists', async () => {
+test('config.example.yaml lists every setting, and loads without warnings when uncommented', async () => {
   const seen = new Set<string>()
   // A sidecar's settings exclude many others.
   const variants = [0, 1, 2].flatMap((choice) => {
-    const { seed, parent, clientConfigDir, ...others } = parseDocument(switchOn(text, choice)).toJS()
+    const { seed, parent, clientConfigDir, ...others } = parseDocument(uncommentSettings(text, choice)).toJS()
     return [others, { seed }, { parent, clientConfigDir, listen: { tls: 'off' } }].map((settings) =>
       JSON.stringify(settings),
     )
   })
   for (const variant of variants) {
-    await writeFile(join(folder, 'all.yaml'), variant)
+    await writeFile(join(directory, 'all.yaml'), variant)
     await loadConfig({
       file: 'all.yaml',
       onWarning: expect.unreachable,
       set: [],
-      cwd: folder,
+      cwd: directory,
       env: { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' },
     })
     for (const key of collectKeys(parseDocument(variant).toJS())) seen.add(key)
   }
-  // Named policies have the keys of the common one.
+  // Named policies have the same keys as the global policy.
   const isOwn = (key: string) => !key.startsWith('policies.*.')
   expect([...seen].filter(isOwn).sort()).toEqual(
     listKeyPaths(sections)
@@ -58,23 +58,22 @@ test('the example loads with every setting switched on, without warnings, and na
   )
 })
 
-test('every setting of the example has a comment', () => {
+test('every setting in config.example.yaml has a comment', () => {
   const lines = text.split('\n')
   const bare = lines.filter((line, index) => {
     if (!/^ *#?[\w."]+:/.test(line) || /^ *# /.test(line)) return false
     const isHost = /^ *#?[\w.]+\.[a-z]+(:\d+)?:$/.test(line)
-    return !isHost && !/ # \S/.test(line) && !isCovered(lines, index)
+    return !isHost && !/ # \S/.test(line) && !hasCommentAbove(lines, index)
   })
   expect(bare).toEqual([])
 })
 
-/** A comment line stands right above. */
-function isCovered(lines: string[], index: number): boolean {
+function hasCommentAbove(lines: string[], index: number): boolean {
   return /^ *# /.test(lines[index - 1] ?? '')
 }
 
 /** Deletes the `#` before every setting; of the alternatives for `tls` and `admin.listen`, one each is kept. */
-function switchOn(example: string, choice: number): string {
+function uncommentSettings(example: string, choice: number): string {
   const lines = example.split('\n').map((line) => line.replace(/^( *)#(?=\S)/, '$1'))
   const dropped = [/^ *tls:/, /^ +listen:/].flatMap((alternative) => {
     const found = lines.filter((line) => alternative.test(line))

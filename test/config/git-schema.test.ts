@@ -5,9 +5,9 @@ import { loadConfig } from '../../src/config/load.ts'
 test.each([
   ['acme/net.git', /include.*without \.git/],
   ['GitHub.com/acme/*', /include.*without its host/],
-])('the pattern %s, which could match no repository, is refused', async (pattern, says) => {
+])('the include pattern %s is rejected, because it can match no repository', async (pattern, message) => {
   const set = [`git={github.com: {include: ["${pattern}"]}}`]
-  await expect(loadConfig({ set, cwd: tmpdir(), env: {} })).rejects.toThrow(says)
+  await expect(loadConfig({ set, cwd: tmpdir(), env: {} })).rejects.toThrow(message)
 })
 
 test.each([
@@ -20,7 +20,7 @@ test.each([
   'aliases: [{prefix: "https://git.test"}]',
   'aliases: [{prefix: "https://$(id)/"}]',
   'aliases: [{prefix: "git@git.test:", path: scm}]',
-])('%s is rejected', async (setting) => {
+])('the git host setting %s is rejected', async (setting) => {
   const set = [`git={git.test: {include: ["**"], ${setting}}}`]
   await expect(loadConfig({ set, cwd: tmpdir(), env: {} })).rejects.toThrow(/(?:url|aliases).*expected/)
 })

@@ -15,7 +15,7 @@ const text = fc.oneof(
 )
 
 it.each(Object.entries(READERS))(
-  '%s: any text is one host in its one spelling, or a reason; nothing is thrown',
+  '%s returns a normalized host or a problem for any input, and never throws',
   (_, read) => {
     fc.assert(
       fc.property(text, (input) => {
@@ -28,14 +28,14 @@ it.each(Object.entries(READERS))(
   },
 )
 
-it('addresses are hosts of documents, but of no registry', () => {
+it('an IP address is valid as a download host, but not as a registry host', () => {
   for (const address of ['10.1.2.3:8443', '[::1]', '[2001:db8::1]:8443']) {
     expect(readHost(address)).toEqual({ host: address })
     expect(readRegistryHost(address)).toHaveProperty('problem')
   }
 })
 
-it.each(Object.entries(READERS))('%s: a megabyte takes no longer', (_, read) => {
+it.each(Object.entries(READERS))('%s handles a megabyte of input in under two seconds', (_, read) => {
   for (const long of [
     '1'.repeat(1e6),
     '['.repeat(1e6),

@@ -7,12 +7,12 @@ import { MirrorError } from '../../src/base/errors.ts'
 import { describeConfig } from '../../src/config/describe.ts'
 import { loadConfig } from '../../src/config/load.ts'
 
-let folder: string
+let directory: string
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'terramirror-config-'))
+  directory = await mkdtemp(join(tmpdir(), 'terramirror-config-'))
 })
-beforeEach(() => rm(join(folder, 'config.yaml'), { force: true }))
-afterAll(() => rm(folder, { recursive: true }))
+beforeEach(() => rm(join(directory, 'config.yaml'), { force: true }))
+afterAll(() => rm(directory, { recursive: true }))
 
 interface Input {
   yaml?: string
@@ -22,8 +22,8 @@ interface Input {
 }
 
 async function load({ yaml, set = [], env = {}, file }: Input) {
-  if (yaml !== undefined) await writeFile(join(folder, 'config.yaml'), yaml)
-  return loadConfig({ set, cwd: folder, env, ...(file && { file }) })
+  if (yaml !== undefined) await writeFile(join(directory, 'config.yaml'), yaml)
+  return loadConfig({ set, cwd: directory, env, ...(file && { file }) })
 }
 
 async function problem(input: Input): Promise<string> {
@@ -33,7 +33,7 @@ async function problem(input: Input): Promise<string> {
 }
 
 describe('defaults', () => {
-  test('no file is needed', async () => {
+  test('all defaults apply without a configuration file', async () => {
     const defaults = { signatures: 'required', expiredKeys: 'accept' }
     const origin = { allowPrivateAddresses: false, allowHttp: false, services: {}, verification: defaults }
     expect(await load({})).toEqual({
@@ -47,8 +47,8 @@ describe('defaults', () => {
       policies: {},
       strictAccess: false,
       accessWarnings: [],
-      dataDir: join(folder, 'data'),
-      stateDir: join(folder, 'data/state'),
+      dataDir: join(directory, 'data'),
+      stateDir: join(directory, 'data/state'),
       mode: 'online',
       admin: { listen: { host: '127.0.0.1', port: 8444 } },
       defaultOrigin: 'registry.terraform.io',
@@ -78,7 +78,7 @@ describe('defaults', () => {
     })
   })
 
-  test('the default origin is one of the origins, in one spelling; the built-in one need not be served', async () => {
+  test('an explicit defaultOrigin is normalized, and must be one of the origins', async () => {
     const yaml = 'origins: { reg.example: {}, "*.corp.example": {} }'
     expect((await load({ yaml })).defaultOrigin).toBe('registry.terraform.io')
     expect((await load({ yaml: `${yaml}\ndefaultOrigin: REG.example:443` })).defaultOrigin).toBe('reg.example')
@@ -88,7 +88,7 @@ describe('defaults', () => {
     }
   })
 
-  test('the only origin is the default one, whichever it is; a pattern or a choice is none', async () => {
+  test('a single origin becomes defaultOrigin, but a pattern or several origins do not', async () => {
     const defaultOf = async (...hosts: string[]) =>
       (await load({ yaml: `origins: { ${hosts.map((host) => `"${host}": {}`).join(', ')} }` })).defaultOrigin
     expect(await defaultOf('Reg.example:8443')).toBe('reg.example:8443')
@@ -101,7 +101,7 @@ describe('defaults', () => {
     expect(Object.keys((await load({ yaml: 'origins:\n  a.example:\n' })).origins)).toEqual(['a.example'])
   })
 
-  test('a list of origins replaces the default one, and registry.opentofu.org keeps whenListed in it', async () => {
+  test('listing origins replaces the defaults, and registry.opentofu.org still defaults to whenListed', async () => {
     const yaml = `
 verification: { signatures: required, expiredKeys: refuse }
 origins:
@@ -122,8 +122,8 @@ origins:
   })
 })
 
-describe('admin', () => {
-  test('is on loopback, at port 8444, or at any free one as the public port is', async () => {
+describe('the admin section', () => {
+  test('the admin API defaults to 127.0.0.1:8444, or to a free port if listen.port is 0', async () => {
     expect((await load({ yaml: '' })).admin).toEqual({ listen: { host: '127.0.0.1', port: 8444 } })
     expect((await load({ yaml: 'admin:' })).admin).toEqual({ listen: { host: '127.0.0.1', port: 8444 } })
     expect((await load({ yaml: 'listen: { port: 0 }' })).admin).toEqual({ listen: { host: '127.0.0.1', port: 0 } })
@@ -131,18 +131,21 @@ describe('admin', () => {
     expect((await load({ yaml: given })).admin).toMatchObject({ listen: { port: 9444 } })
   })
 
-  test('can be a socket below the folder of the file, or off', async () => {
+  test('the admin API can use a socket relative to the configuration file, or be turned off', async () => {
     const { admin } = await load({ yaml: 'admin: { listen: { socket: run/admin.sock } }\nlisten: { tls: off }' })
-    expect(admin).toEqual({ listen: { socket: join(folder, 'run', 'admin.sock') } })
+    expect(admin).toEqual({ listen: { socket: join(directory, 'run', 'admin.sock') } })
     expect((await load({ yaml: 'admin: off' })).admin).toBe('off')
   })
 
-  test.each(['127.0.0.1', '127.1.2.3', '::1', 'localhost'])('without TLS it may listen on %s', async (host) => {
-    const { admin } = await load({ yaml: `listen: { tls: off }\nadmin: { listen: { host: "${host}" } }` })
-    expect(admin).toMatchObject({ listen: { host } })
-  })
+  test.each(['127.0.0.1', '127.1.2.3', '::1', 'localhost'])(
+    'the admin API may listen on %s without TLS',
+    async (host) => {
+      const { admin } = await load({ yaml: `listen: { tls: off }\nadmin: { listen: { host: "${host}" } }` })
+      expect(admin).toMatchObject({ listen: { host } })
+    },
+  )
 
-  test('takes its token from TERRAMIRROR_ADMIN_TOKEN where the file has none', async () => {
+  test('admin.token defaults to TERRAMIRROR_ADMIN_TOKEN', async () => {
     const env = { TERRAMIRROR_ADMIN_TOKEN: 'of-the-environment' }
     expect((await load({ yaml: '', env })).admin).toMatchObject({ token: 'of-the-environment' })
     expect((await load({ yaml: 'admin: { token: of-the-file }', env })).admin).toMatchObject({ token: 'of-the-file' })
@@ -155,28 +158,28 @@ describe('admin', () => {
 })
 
 describe('paths', () => {
-  test('relative paths start at the folder of the file', async () => {
-    await writeFile(join(folder, 'other.yaml'), 'dataDir: d\nupstream: { caFile: ../ca.pem }')
-    const config = await loadConfig({ file: join(folder, 'other.yaml'), set: ['stateDir=s'], cwd: '/', env: {} })
-    expect(config).toMatchObject({ dataDir: join(folder, 'd'), stateDir: join(folder, 's') })
-    expect(config.upstream.caFile).toBe(join(folder, '..', 'ca.pem'))
+  test('relative paths are resolved against the directory of the configuration file', async () => {
+    await writeFile(join(directory, 'other.yaml'), 'dataDir: d\nupstream: { caFile: ../ca.pem }')
+    const config = await loadConfig({ file: join(directory, 'other.yaml'), set: ['stateDir=s'], cwd: '/', env: {} })
+    expect(config).toMatchObject({ dataDir: join(directory, 'd'), stateDir: join(directory, 's') })
+    expect(config.upstream.caFile).toBe(join(directory, '..', 'ca.pem'))
   })
 
-  test('a file that is no UTF-8 text is named as what it is', async () => {
-    await writeFile(join(folder, 'utf16.yaml'), Buffer.from('\ufeffmode: sealed\n', 'utf16le'))
+  test('the error says so if the configuration file is UTF-16 or a web page', async () => {
+    await writeFile(join(directory, 'utf16.yaml'), Buffer.from('\ufeffmode: sealed\n', 'utf16le'))
     expect(await problem({ file: 'utf16.yaml' })).toBe('utf16.yaml is saved as UTF-16; save it as UTF-8')
-    await writeFile(join(folder, 'page.yaml'), '<!DOCTYPE html><html>')
+    await writeFile(join(directory, 'page.yaml'), '<!DOCTYPE html><html>')
     expect(await problem({ file: 'page.yaml' })).toContain('page.yaml is a web page')
     expect(await load({ yaml: '\ufeffmode: sealed\n' })).toMatchObject({ mode: 'sealed' })
   })
 
-  test('a file that is named must exist', async () => {
+  test('a file that is named by --config must exist', async () => {
     expect(await problem({ file: 'absent.yaml' })).toBe('configuration file absent.yaml cannot be read (ENOENT)')
   })
 })
 
 describe('unknown keys', () => {
-  test('are named with their place and the nearest key that exists', async () => {
+  test('an unknown key is reported with its position and the most similar valid key', async () => {
     const yaml = 'origins:\n  a.example:\n    tokn: x\nlisten: { prt: 1, tls: { auto: true, nmaes: [] } }\nzzzzzz: 1\n'
     expect((await problem({ yaml })).split('\n')).toEqual([
       'config.yaml:4:38: unknown key listen.tls.nmaes; did you mean "names"?',
@@ -186,13 +189,13 @@ describe('unknown keys', () => {
     ])
   })
 
-  test('a prototype key is an unknown key', async () => {
+  test('__proto__ and toString are reported as unknown keys', async () => {
     expect(await problem({ yaml: '__proto__: { mode: sealed }' })).toContain('unknown key __proto__')
     expect(await problem({ yaml: 'listen: { __proto__: {}, toString: 1 }' })).toContain('unknown key listen.toString')
   })
 })
 
-describe('wrong values', () => {
+describe('value validation', () => {
   test.each([
     ['listen: { port: 70000 }', 'listen.port: expected a whole number from 0 to 65535'],
     ['listen: { port: abc }', 'listen.port: expected a whole number from 0 to 65535'],
@@ -263,11 +266,11 @@ describe('wrong values', () => {
     ],
     ['mode: online\nmode: sealed', 'config.yaml:2:1: not valid YAML: duplicate key'],
     ['a: [1', 'not valid YAML'],
-  ])('%s', async (yaml, message) => {
+  ])('the configuration %s is rejected with a specific error', async (yaml, message) => {
     expect(await problem({ yaml })).toContain(message)
   })
 
-  test('a line that is indented with a tab is told as that', async () => {
+  test('the error says so if a line is indented with a tab', async () => {
     for (const yaml of ['listen:\n\tport: 1\n', 'listen:\n  port: 1\n \thost: a\n']) {
       expect(await problem({ yaml })).toMatch(
         /^config\.yaml:\d:\d: not valid YAML: the line is indented with a tab; use/,
@@ -283,7 +286,7 @@ describe('wrong values', () => {
     ['archives: { maxSize: 20gb }\nmetrics: { perProvider: yes }', { metrics: { perProvider: true } }],
     ['origins: { a.example./: {} }\ndefaultOrigin: A.example/', { defaultOrigin: 'a.example' }],
     ['origins: { "a.example.:8443": {} }', { defaultOrigin: 'a.example:8443' }],
-  ])('what people type with one meaning is taken: %s', async (yaml, expected) => {
+  ])('unambiguous alternative spellings are accepted: %s', async (yaml, expected) => {
     expect(await load({ yaml })).toMatchObject(expected)
   })
 
@@ -298,7 +301,7 @@ describe('wrong values', () => {
     expect(Object.keys((await load({ yaml: '', set: ['origins=[d.example]'] })).origins)).toEqual(['d.example'])
   })
 
-  test('good ones in every spelling', async () => {
+  test('hosts, ports, URLs and paths are normalized', async () => {
     const yaml = `
 listen: { host: "[::1]", port: "9443", tls: { certFile: a, keyFile: b } }
 publicUrl: https://mirror.example/base
@@ -309,7 +312,7 @@ origins:
     allowedHosts: ["*.a.example", 10.0.0.1:8443, "[FD00::0:1]"]
 `
     expect(await load({ yaml })).toMatchObject({
-      listen: { host: '::1', port: 9443, tls: { certFile: join(folder, 'a'), keyFile: join(folder, 'b') } },
+      listen: { host: '::1', port: 9443, tls: { certFile: join(directory, 'a'), keyFile: join(directory, 'b') } },
       publicUrl: 'https://mirror.example/base/',
       origins: {
         'a.example': {
@@ -345,7 +348,7 @@ describe('secrets', () => {
     expect(await problem({ yaml })).not.toContain(secret)
   })
 
-  test('nor does that of --set or of the proxy variable', async () => {
+  test('an error never shows the value of --set or of the proxy variable', async () => {
     expect(await problem({ set: [`mode=${secret}`] })).toBe('--set: mode: expected online or sealed')
     expect(await problem({ set: [`listen.tls={${secret}`] })).toBe('--set listen.tls: the value is not valid YAML')
     expect(await problem({ env: { HTTPS_PROXY: `socks://u:${secret}@p` } })).toBe(
@@ -353,7 +356,7 @@ describe('secrets', () => {
     )
   })
 
-  test('are masked in the description for the log', async () => {
+  test('secrets are masked in the configuration that is logged', async () => {
     const yaml = `
 origins: { a.example: { token: ${secret} } }
 hosts: { b.example: { token: ${secret} }, c.example: { basic: "user:${secret}" } }
@@ -371,8 +374,8 @@ upstream: { proxy: "http://user:${secret}@proxy.example:3128" }
 })
 
 describe('placeholders', () => {
-  test('take variables and files, inside text and where numbers stand', async () => {
-    await writeFile(join(folder, 'token'), '\ufefffrom-file\n')
+  test('placeholders insert variables and files, also within strings and for numbers', async () => {
+    await writeFile(join(directory, 'token'), '\ufefffrom-file\n')
     const yaml = `
 listen: { port: "\${env:PORT}" }
 origins:
@@ -385,27 +388,27 @@ origins:
     expect(config.origins['b.example']?.token).toBe(`a-\${env:PORT}-\${env:PORT}-\${env:A}`)
   })
 
-  test('without a value are errors that name key and place', async () => {
+  test('a placeholder without a value is an error with its key and position', async () => {
     const yaml = `origins:\n  a.example:\n    token: \${env:ABSENT}\ndataDir: \${file:absent}\nmode: \${x}\nstateDir: a\${env:b\n`
     expect((await problem({ yaml })).split('\n').sort()).toEqual([
       'config.yaml:3:5: origins["a.example"].token: environment variable ABSENT is not set',
-      `config.yaml:4:1: dataDir: file ${join(folder, 'absent')} cannot be read (ENOENT)`,
+      `config.yaml:4:1: dataDir: file ${join(directory, 'absent')} cannot be read (ENOENT)`,
       `config.yaml:5:1: mode: unknown placeholder; expected \${env:NAME} or \${file:PATH}, or $\${ for the characters \${`,
       'config.yaml:6:1: stateDir: a placeholder is not closed; write $${ for the characters ${',
     ])
   })
 })
 
-describe('a name after $, as shells have it', () => {
+describe('shell-style variables', () => {
   async function warningsOf(yaml: string, env: NodeJS.ProcessEnv = {}): Promise<string[]> {
     const warnings: string[] = []
-    await writeFile(join(folder, 'config.yaml'), yaml)
-    const config = await loadConfig({ set: [], cwd: folder, env, onWarning: (text) => warnings.push(text) })
-    expect(config.dataDir).toBe(join(folder, /dataDir: (\S+)/.exec(yaml)?.[1] ?? 'data'))
+    await writeFile(join(directory, 'config.yaml'), yaml)
+    const config = await loadConfig({ set: [], cwd: directory, env, onWarning: (text) => warnings.push(text) })
+    expect(config.dataDir).toBe(join(directory, /dataDir: (\S+)/.exec(yaml)?.[1] ?? 'data'))
     return warnings
   }
 
-  test('is taken as it stands, with a warning that names the placeholder', async () => {
+  test('$NAME is not expanded, and a warning suggests the env placeholder', async () => {
     const advice = '$NAME is not expanded; for an environment variable write'
     expect(await warningsOf('dataDir: $HOME/x\n', { HOME: '/home/me' })).toEqual([
       `config.yaml:1:1: dataDir: ${advice} \${env:HOME}`,
@@ -417,21 +420,21 @@ describe('a name after $, as shells have it', () => {
     ])
   })
 
-  test('inside a secret, and a placeholder, are no reason to warn', async () => {
+  test('a dollar sign inside a secret or a placeholder causes no warning', async () => {
     const yaml = `hosts: { a.example: { token: "x$Yz" }, b.example: { token: "$\${env:X}\${env:HOME}" } }\n`
     expect(await warningsOf(yaml, { HOME: 'x' })).toEqual([])
   })
 })
 
 describe('--set', () => {
-  test('wins over the file, with text as it is and other values as YAML', async () => {
+  test('--set overrides the file, taking strings literally and other values as YAML', async () => {
     const set = ['listen.port=9443', 'origins.a.example.token=123', 'listen.tls={auto: true, names: [a.example]}']
     const config = await load({ yaml: 'listen: { port: 1 }\norigins: { a.example: {} }', set })
     expect(config.listen).toMatchObject({ port: 9443, tls: { auto: true, names: ['a.example'] } })
     expect(config.origins['a.example']?.token).toBe('123')
   })
 
-  test('finds hosts with dots without quotes: known ones first, then the longest', async () => {
+  test('--set resolves unquoted host names with dots, preferring known hosts and then the longest', async () => {
     const set = [
       'origins.token.example.token=a',
       'origins.reg.example:8443.services.providers.v1=https://b.example/',
@@ -447,7 +450,7 @@ describe('--set', () => {
     })
   })
 
-  test('of an unknown key names the nearest one', async () => {
+  test('--set with an unknown key suggests the most similar key', async () => {
     expect(await problem({ set: ['listen.prt=1'] })).toBe('--set: unknown key listen.prt; did you mean "port"?')
     expect(await problem({ set: ['auth.x=1'] })).toContain('--set: ')
     expect(await problem({ set: ['origins.a.example.tokn=x'] })).toBe(
@@ -461,7 +464,7 @@ describe('--set', () => {
 })
 
 describe('the proxy', () => {
-  test('comes from the environment unless the configuration names one, or off', async () => {
+  test('the proxy comes from the environment, unless upstream.proxy is set or off', async () => {
     const env = { HTTPS_PROXY: 'http://a.example:3128', HTTP_PROXY: 'http://b.example', no_proxy: 'c.example' }
     expect((await load({ env })).upstream).toMatchObject({ proxy: 'http://a.example:3128', noProxy: 'c.example' })
     expect((await load({ env: { https_proxy: 'd.example:8080' } })).upstream.proxy).toBe('http://d.example:8080')

@@ -10,11 +10,11 @@ test('GB are powers of 1000 and GiB are powers of 1024', () => {
   expect(parseSize('0B')).toBe(0)
 })
 
-test('times have milliseconds to days', () => {
+test('durations accept units from milliseconds to days', () => {
   expect(['250ms', '1.5s', '5m', '24h', '7d'].map(parseTime)).toEqual([250, 1500, 300_000, 86_400_000, 604_800_000])
 })
 
-test('other spellings with one meaning are taken', () => {
+test('unambiguous alternative spellings of sizes and durations are accepted', () => {
   expect(['20gb', '20GB', '20Gi', '20gib', '1KB', '20 mb'].map(parseSize)).toEqual([
     ...[20_000_000_000, 20_000_000_000, 21_474_836_480, 21_474_836_480, 1000, 20_000_000],
   ])
@@ -23,7 +23,7 @@ test('other spellings with one meaning are taken', () => {
   ])
 })
 
-test('a number without a unit, a unit with two meanings or a sign is refused, not guessed', () => {
+test('a size or duration with no unit, an ambiguous unit or a sign is rejected', () => {
   for (const text of ['5', '', '1e3', '5k', '20G', '-1GB', ' 1GB', '1GB ', '1,5GB', 'GB', '9999999TB', '5iB']) {
     expect(parseSize(text), text).toBeUndefined()
   }
@@ -32,7 +32,7 @@ test('a number without a unit, a unit with two meanings or a sign is refused, no
   }
 })
 
-test('any text gives a safe whole number or nothing', () => {
+test('parsing any text as a size or duration gives a safe integer or undefined', () => {
   fc.assert(
     fc.property(
       fc.oneof(fc.string(), fc.stringMatching(/^\d{1,20}(\.\d{1,5})? ?[kMGTi]{0,2}B?[smhd]{0,2}$/)),
@@ -58,7 +58,7 @@ test('parsing is the inverse of printing a whole number with any unit', () => {
   )
 })
 
-test('a megabyte takes no longer', () => {
+test('the size and duration parsers handle a megabyte of input in under two seconds', () => {
   for (const text of ['1'.repeat(1e6), `1.${'1'.repeat(1e6)}x`, `1${' '.repeat(1e6)}`, '1.'.repeat(5e5)]) {
     expect(cpuMs(() => [parseSize(text), parseTime(text)])).toBeLessThan(2000)
   }

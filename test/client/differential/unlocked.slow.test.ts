@@ -13,7 +13,7 @@ import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders }
 import { listFiles, normalize } from './observations.ts'
 import { World } from './world.ts'
 
-/** Versions of Terraform differ in the order of their steps. The tests of preparing have most of `CASES` for the first client. */
+/** Terraform versions order their steps differently. For the first client, the prepare tests cover most `CASES`. */
 const clients = findClients()
 const ANY_WIDGET = requireProviders({ widget: '>= 1.0.0' })
 /** The module allows only an older widget than the root does, and alone needs the gadget. */
@@ -161,7 +161,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
     }
 
     test.each(client === clients[0] ? CASES.slice(0, 1) : CASES)(
-      'has the same effect with $name',
+      'init gives the same result with and without exec for $name',
       async ({ main, earlier, lock, args = [], code = 0, summary }) => {
         const cwd = earlier === undefined ? await laptop.project({}) : await initialize(earlier)
         await laptop.write({ 'main.tf': main }, cwd)
@@ -183,7 +183,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining('running init again') })
     })
 
-    test('makes no other request to a backend, old or new, and installs what only the state needs', async () => {
+    test('sends no extra request to the backend, and installs providers that only the state needs', async () => {
       const cwd = await initialize(BACKEND, `${address}/old`)
       await laptop.write({ 'main.tf': BACKEND + ANY_WIDGET }, cwd)
       const { summary, observed } = await compare(cwd, ['-reconfigure', `${address}/new`])
@@ -191,7 +191,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect(observed.files[LOCK_FILE]).toContain('acme/gadget')
     })
 
-    test('keeps the entry of a provider that only the state needs', async () => {
+    test('keeps the lock entry of a provider that only the state needs', async () => {
       const module = moduleCalls({ net: { source: `${HOST}/acme/net/aws`, version: '1.0.0' } })
       const cwd = await initialize(BACKEND + module, address)
       await laptop.write({ [LOCK_FILE]: withComment(await readFile(join(cwd, LOCK_FILE), 'utf8')) }, cwd)
@@ -206,7 +206,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect((await world.compare(laptop, init, options)).summary).toMatch(prepared(1))
     })
 
-    test('leaves no directory for a local workspace', async () => {
+    test('the trial init leaves no local workspace directory behind', async () => {
       const backend = 'terraform {\n  backend "local" {\n    workspace_dir = "states"\n  }\n}\n'
       const cwd = await laptop.project({ 'main.tf': backend + ANY_WIDGET, 'states/blue/.keep': '' })
       const run = await compare(cwd, [], { env: { TF_WORKSPACE: 'blue' } })
@@ -226,7 +226,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
         `"$@" -var-file=<(echo 'net="2.0.0"')`,
         `echo 'net="2.0.0"' > values; "$@" -var-file /dev/stdin < values`,
         `mkfifo a.auto.tfvars; echo 'net="2.0.0"' > a.auto.tfvars & "$@"; rm a.auto.tfvars`,
-      ])('leaves variables that can be read only once to the real init: %s', async (script) => {
+      ])('the trial init does not consume a piped variable file: %s', async (script) => {
       const call = `variable "net" {\n  default = "1.1.0"\n}\n${WITH_MODULE.replace('"2.0.0"', 'var.net')}`
       const cwd = await laptop.project({ 'main.tf': call })
       const observe = () => readFile(join(cwd, LOCK_FILE), 'utf8')
@@ -234,7 +234,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect(observed).toContain('acme/gadget')
     })
 
-    test('prints only JSON with -json, including what it says about modules', async () => {
+    test('prints only JSON with -json, including the module download messages', async () => {
       const read = ({ stdout }: Run) =>
         stdout
           .trimEnd()
