@@ -21,7 +21,7 @@ const TOPIC = 'job'
 const LISTINGS_PER_HINT = 2
 
 /**
- * Runs the jobs of a fleet, with the same methods as the local job runner. They also throw MirrorError `BUCKET_*`. A
+ * Runs the jobs of a fleet, with the same methods as `JobScheduler`. They also throw MirrorError `BUCKET_*`. A
  * job runs at one replica, but any replica can report on it. Another replica continues the job when its owner stops or
  * becomes unresponsive.
  */

@@ -20,12 +20,12 @@ import { LINUX, NET, type TestFleet, WIDGET } from './fleet-fixture.ts'
 const openFleet = useEngine('memory')
 
 async function listed(mirror: TestMirror): Promise<string[] | string> {
-  const answer = await mirror.index(WIDGET)
-  return answer.status === 200 ? Object.keys(answer.json().versions) : outcomeOf(answer)
+  const response = await mirror.index(WIDGET)
+  return response.status === 200 ? Object.keys(response.json().versions) : outcomeOf(response)
 }
 
-describe('a new replica knows', () => {
-  test('versions that the origin has withdrawn', async () => {
+describe('state shared with a new replica', () => {
+  test('a new replica serves a cached version that the origin has withdrawn', async () => {
     await using fleet = await openFleet()
     await publishWidget(fleet.origin, '2.0.0')
     const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
@@ -35,7 +35,7 @@ describe('a new replica knows', () => {
     expect(await download(replica, '1.0.0')).toBe(digest)
   })
 
-  test('platforms whose documents came after the version was frozen', async () => {
+  test('a new replica lists platforms whose metadata arrived after the version was frozen', async () => {
     await using fleet = await openFleet()
     const platforms = [LINUX, 'linux_arm64', 'linux_386', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
     await cacheWidget(fleet, await fleet.start(), '1.0.0', { platforms })
@@ -46,7 +46,7 @@ describe('a new replica knows', () => {
     )
   })
 
-  test('that a provider was signed, until an operator has it forgotten', async () => {
+  test('all replicas reject unsigned releases of a previously signed provider, until purge --forget', async () => {
     await using fleet = await openFleet()
     const config = { verification: { signatures: 'whenListed' } }
     const unsigned = await publishWidget(fleet.origin, '2.0.0', { key: null })
@@ -62,7 +62,7 @@ describe('a new replica knows', () => {
     await expect.poll(() => download(first, '2.0.0')).toBe(unsigned)
   })
 
-  test('the current and the previous archive of a module that follows a branch', async () => {
+  test('all replicas serve the current and previous archives of a module that follows a branch', async () => {
     await using source = await GitRepository.make()
     await using fleet = await openFleet()
     const [eager, lazy] = [await fleet.start({ config: { freshness: { versions: '0' } } }), await fleet.start()]
@@ -92,7 +92,7 @@ describe('minimumAge', () => {
     freshness: { versions: '0' },
   })
 
-  /** Without signature and date, only its first sighting shows that 2.0.0 is young. */
+  /** Version 2.0.0 has no signature or date, so only the time it was first seen shows that it is new. */
   async function seeNewVersion(fleet: TestFleet): Promise<void> {
     const first = await fleet.start({ config: withAge('30m') })
     await cacheWidget(fleet, first, '1.0.0', { key: null })
@@ -102,7 +102,7 @@ describe('minimumAge', () => {
       .toEqual([['1.0.0'], expect.stringContaining('2.0.0')])
   }
 
-  test('hides a young version at a new replica too, whether it is sealed or its clock is ahead', async () => {
+  test('a new replica also hides a too-recent version, even if it is sealed or its clock is ahead', async () => {
     await using fleet = await openFleet()
     await seeNewVersion(fleet)
     await cacheWidget(fleet, await fleet.start({ config: withAge('0') }), '2.0.0', { key: null })
@@ -112,14 +112,14 @@ describe('minimumAge', () => {
     expect(await listed(await fleet.start({ config: { ...withAge('30m'), mode: 'sealed' } }))).toEqual(['1.0.0'])
   })
 
-  test('does not start again at a new replica', async () => {
+  test('the minimumAge wait does not restart at a new replica', async () => {
     await using fleet = await openFleet()
     await seeNewVersion(fleet)
     await sleep(2_100)
     expect(await listed(await fleet.start({ config: withAge('1s') }))).toEqual(['1.0.0', '2.0.0'])
   })
 
-  test('while the bucket is down, a replica uses its own dates; without any it refuses to guess', async () => {
+  test('during a bucket outage, a replica uses its own version dates, or returns 503 if it has none', async () => {
     await using fleet = await openFleet()
     await seeNewVersion(fleet)
     const [informed, ignorant] = [
@@ -132,8 +132,8 @@ describe('minimumAge', () => {
   })
 })
 
-test.each(['the download starts again', 'the server refuses parts'])(
-  'a large archive reaches the bucket also if %s',
+test.each(['the download starts again', 'the S3 server rejects uploads in parts'])(
+  'a large archive reaches the bucket even if %s',
   async (trouble) => {
     await using fleet = await openFleet()
     const replica = await fleet.start()

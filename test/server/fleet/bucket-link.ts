@@ -4,25 +4,27 @@ import { sendS3Error } from './memory-s3.ts'
 import { serveLocally } from './s3-server.ts'
 
 /**
- * What happens to a request. `torn`: half of the answer arrives. `unanswered`: the server gets the request, and its answer is
- * lost. `unconditional`: the server does not see the conditions.
+ * The fault to inject into a request.
+ * - `torn`: half of the response arrives.
+ * - `unanswered`: the server gets the request, but its response is lost.
+ * - `unconditional`: the server does not see the conditional headers.
  */
 export type LinkFault = 'reset' | 'torn' | 'unanswered' | 'unconditional' | 403 | 503 | undefined
 
-/** The network between one replica and the S3 server. */
+/** A proxy on the link between one replica and the S3 server. */
 export interface BucketLink extends AsyncDisposable {
   readonly endpoint: string
   /** As `PUT blobs/sha256/…` or `LIST jobs/`, without bucket and prefix, oldest first. */
   readonly requests: string[]
-  /** Asked for each request, which waits for the result. */
+  /** Called for each request, which waits for the result. */
   fault: ((request: string) => LinkFault | Promise<LinkFault>) | undefined
 }
 
-/** Passes requests on to the S3 server at `port`. The caller disposes of the link. */
+/** Forwards requests to the S3 server at `port`. The caller disposes of the proxy. */
 export async function openBucketLink(port: number): Promise<BucketLink> {
   const agent = new Agent({ keepAlive: true, timeout: 4_000 })
   const server = await serveLocally(
-    (incoming, outgoing) => void pass(incoming, outgoing).catch(() => outgoing.destroy()),
+    (incoming, outgoing) => void forward(incoming, outgoing).catch(() => outgoing.destroy()),
   )
   const link: BucketLink = {
     endpoint: `http://127.0.0.1:${server.port}`,
@@ -34,7 +36,7 @@ export async function openBucketLink(port: number): Promise<BucketLink> {
     },
   }
 
-  async function pass(incoming: IncomingMessage, outgoing: ServerResponse): Promise<unknown> {
+  async function forward(incoming: IncomingMessage, outgoing: ServerResponse): Promise<unknown> {
     const { method, url: path } = incoming
     const body = await buffer(incoming)
     link.requests.push(describe(incoming))
@@ -44,12 +46,12 @@ export async function openBucketLink(port: number): Promise<BucketLink> {
       return sendS3Error(outgoing, fault, fault === 403 ? 'AccessDenied' : 'ServiceUnavailable')
     const { 'if-match': _, 'if-none-match': __, ...plain } = incoming.headers
     const headers = fault === 'unconditional' ? plain : incoming.headers
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
       request({ host: '127.0.0.1', port, method, path, headers, agent }, resolve).on('error', reject).end(body)
     })
-    const bytes = await buffer(answer)
+    const bytes = await buffer(response)
     if (fault === 'unanswered') return outgoing.destroy()
-    outgoing.writeHead(answer.statusCode ?? 502, answer.headers)
+    outgoing.writeHead(response.statusCode ?? 502, response.headers)
     return fault === 'torn'
       ? outgoing.write(bytes.subarray(0, bytes.length / 2), () => outgoing.destroy())
       : outgoing.end(bytes)

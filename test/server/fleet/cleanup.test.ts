@@ -11,8 +11,8 @@ import { cacheWidget, download, hold, jobEnd, operate, publishWidget } from './f
 import { LINUX, NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.ts'
 
 const openFleet = useEngine('memory')
-/** These replicas hear of no purge unless they read its record. */
-const DEAF = { syncEvery: '1h' }
+/** With this setting, a replica learns of a purge only by reading the item's record. */
+const NO_POLLING = { syncEvery: '1h' }
 let stage: GitStage
 let exporter: TestMirror
 let digest: string
@@ -49,7 +49,7 @@ async function verify(mirror: TestMirror): Promise<void> {
 }
 
 function startSealed(fleet: TestFleet) {
-  return fleet.start({ ...stage.options({ mode: 'sealed' }), shared: DEAF })
+  return fleet.start({ ...stage.options({ mode: 'sealed' }), shared: NO_POLLING })
 }
 
 describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => {
@@ -69,11 +69,11 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     await stage?.[Symbol.asyncDispose]()
   })
 
-  describe.each(KINDS)('and a $kind', ({ kind, purge, use }) => {
+  describe.each(KINDS)('races with a $kind purge', ({ kind, purge, use }) => {
     const importAt = (mirror: TestMirror) => run(mirror, 'import', join(exporter.folder, `${kind}.tar`))
     const purgeAt = (mirror: TestMirror) => operate(mirror, `DELETE ${purge}`)
 
-    test('that another one imports before the DELETE arrives: it is in the bucket, under its usual name', async () => {
+    test('an item imported at another replica during its purge ends up in the bucket under its usual name', async () => {
       await using fleet = await openFleet()
       const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
       await importAt(importer)
@@ -89,7 +89,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
       expect(await fleet.objects('blobs/')).toEqual(blobs)
     })
 
-    test('that is imported after the purge was retried: it survives the first DELETE, and the next purge frees it', async () => {
+    test('an item imported after a retried purge survives the late DELETE, and can be purged again', async () => {
       await using fleet = await openFleet()
       const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
       await importAt(cleaner)
@@ -106,7 +106,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
       await expect.poll(() => fleet.objects('blobs/')).toEqual([])
     })
 
-    test('whose upload ends later: the archive does not stay in the bucket', async () => {
+    test('an upload that finishes after a purge does not leave its archive in the bucket', async () => {
       await using fleet = await openFleet()
       const [cleaner, holder] = [await startSealed(fleet), await startSealed(fleet)]
       await importAt(holder)
@@ -121,7 +121,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     })
   })
 
-  test('that is killed with its DELETE underway loses nothing that a client fetches afterward', async () => {
+  test('a late DELETE from a replica killed during a purge does not lose an archive fetched afterward', async () => {
     await using fleet = await openFleet()
     const [cleaner, other] = [await fleet.spawn(), await fleet.start()]
     const digest = await cacheWidget(fleet, cleaner, '1.0.0')
@@ -137,7 +137,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     expect(await download(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
   })
 
-  test('does not take the archive from an import that has found it, and has not written its record yet', async () => {
+  test('a purge does not lose the archive of a concurrent import that has yet to write its record', async () => {
     await using fleet = await openFleet()
     const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
     const file = join(exporter.folder, 'module.tar')
@@ -155,9 +155,9 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     expect(await fetchModule(await startSealed(fleet), NET, '1.0.0')).toHaveProperty(['main.tf'])
   })
 
-  test('does not undo a later warm at a replica that still has the items', async () => {
+  test('warm restores purged items to the bucket from a replica that still has them', async () => {
     await using fleet = await openFleet()
-    const [cleaner, holder] = [await fleet.start(), await fleet.start({ shared: DEAF })]
+    const [cleaner, holder] = [await fleet.start(), await fleet.start({ shared: NO_POLLING })]
     await cacheWidget(fleet, holder, '1.0.0')
     publishNet(fleet.origin, '1.0.0')
     await fetchModule(holder, NET, '1.0.0')
@@ -168,7 +168,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     expect(await fleet.objects('blobs/')).toEqual(blobs)
   })
 
-  test('is not undone by fetches that were waiting for the bucket, but by the next request', async () => {
+  test('fetches that began before a purge do not restore the items, but a new request does', async () => {
     await using fleet = await openFleet()
     const [cleaner, late] = [await fleet.start(), await fleet.start()]
     const digest = await cacheWidget(fleet, cleaner, '1.0.0')
@@ -195,9 +195,10 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
 test('a replica allows no direct download of a module that only another replica has cached', async () => {
   await using fleet = await openFleet()
   publishNet(fleet.origin, '1.0.0')
-  const [first, second] = [await fleet.start({ shared: DEAF }), await fleet.start({ shared: DEAF })]
-  const ask = async () => (await second.ask(`/v1/client/direct?address=${HOST}/${NET}&version=1.0.0`)).json().allowed
-  expect(await ask()).toBe(true)
+  const [first, second] = [await fleet.start({ shared: NO_POLLING }), await fleet.start({ shared: NO_POLLING })]
+  const isAllowed = async () =>
+    (await second.ask(`/v1/client/direct?address=${HOST}/${NET}&version=1.0.0`)).json().allowed
+  expect(await isAllowed()).toBe(true)
   await fetchModule(first, NET, '1.0.0')
-  expect(await ask()).toBe(false)
+  expect(await isAllowed()).toBe(false)
 })

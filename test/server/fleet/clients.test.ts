@@ -20,11 +20,11 @@ const openFleet = useEngine('memory')
 
 describe.runIf(terraformAvailable()).each([
   { how: 'with a token', config: { auth } },
-  { how: 'for everybody', config: {} },
-])('init through a round robin, $how', ({ config }) => {
-  test('installs a module and providers by both protocols, also when a replica is killed between requests', async () => {
+  { how: 'without authentication', config: {} },
+])('terraform init through a round-robin load balancer, $how', ({ config }) => {
+  test('installs a module and providers over both protocols, even if a replica is killed between requests', async () => {
     await using fleet = await openFleet()
-    // Its clock would find every link of the others expired.
+    // By this replica's clock, all links signed by the other replicas have expired.
     const victim = await fleet.spawn({ config, clockAheadMs: 3_600_000 })
     const survivors = [await fleet.start({ config }), await fleet.start({ config })]
     await using balancer = await startRoundRobin([victim, ...survivors])
@@ -53,7 +53,7 @@ describe.runIf(terraformAvailable()).each([
     await install('1.0.1', bothServicesConfig(url))
     expect(fleet.origin.count('archive')).toBe(2)
 
-    // The replica that makes the provider's document is dead before the client follows its first link.
+    // The replica that serves the download metadata is killed before the client follows its first link.
     balancer.beforeRequest = async (path) => {
       if (balancer.replicas.length === 1) {
         balancer.replicas = survivors

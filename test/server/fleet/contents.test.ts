@@ -52,7 +52,7 @@ async function openFleetWithClock() {
 }
 
 describe('a replica that has nothing cached', () => {
-  test('lists, shows and counts what the fleet has, with the uses of all replicas', async () => {
+  test('list, show and stats with --fleet report the items and usage of all replicas', async () => {
     await using fleet = await openFleet()
     const [first, second] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, first, '1.0.0')
@@ -89,7 +89,7 @@ describe('a replica that has nothing cached', () => {
     expect(await cachedAt(empty)).toEqual([])
   })
 
-  test('exports what the fleet has, without the origin', async () => {
+  test("an empty replica exports the fleet's items while the origin is down", async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     const digest = await cacheWidget(fleet, holder, '1.0.0')
@@ -106,7 +106,7 @@ describe('a replica that has nothing cached', () => {
     expect([await download(sealed, '1.0.0'), await fetchModule(sealed, NET, '1.0.0')]).toEqual([digest, files])
   })
 
-  test('follows what other replicas add and purge, and leaves out forged records', async () => {
+  test("the fleet listing reflects other replicas' additions and purges, and omits forged records", async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, holder, '1.0.0')
@@ -120,7 +120,7 @@ describe('a replica that has nothing cached', () => {
     await expect.poll(() => versionsInFleet(empty)).toEqual(['2.0.0'])
   })
 
-  test('reads a saved index instead of every record, and pages make no request', async () => {
+  test('a new replica loads the saved bucket index instead of every record, and lists from memory', async () => {
     await using fleet = await openFleet()
     const holder = await fleet.start()
     await cacheWidget(fleet, holder, '9.0.0')
@@ -143,8 +143,8 @@ describe('a replica that has nothing cached', () => {
   })
 })
 
-describe('the bucket shrinks', () => {
-  test('when archives are replaced, and when old ones have no record', async () => {
+describe('bucket cleanup', () => {
+  test('deletes replaced archives and old unreferenced archives from the bucket', async () => {
     await using stage = await openFleetWithClock()
     const { fleet, advance } = stage
     const replica = await fleet.start()
@@ -173,7 +173,7 @@ describe('the bucket shrinks', () => {
   })
 
   test.each(['provider', 'module'])(
-    'but keeps an old %s archive that gets a record during the cleanup',
+    'keeps an old unreferenced %s archive that is imported again during the cleanup',
     async (kind) => {
       await using stage = await openFleetWithClock()
       const { fleet, advance } = stage
@@ -205,7 +205,7 @@ describe('the bucket shrinks', () => {
     },
   )
 
-  test('to maxSize, keeping what is pinned and what another replica has used', async () => {
+  test('evicts from the bucket down to maxSize, keeping pinned and recently used items', async () => {
     await using stage = await openFleetWithClock()
     const { fleet, advance } = stage
     const user = await fleet.start()
@@ -227,7 +227,7 @@ describe('the bucket shrinks', () => {
     expect(await download(user, '1.0.2')).toBe('502 CHECKSUM_MISMATCH')
   })
 
-  test('by maxAge, which counts only from when uses are known', async () => {
+  test('evicts items unused for maxAge, counting only from when usage tracking began', async () => {
     await using stage = await openFleetWithClock()
     const { fleet, advance } = stage
     const holder = await fleet.start()

@@ -10,18 +10,18 @@ import { LINUX, NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.
 
 const DIGEST = expect.stringMatching(/^[0-9a-f]{64}$/)
 
-/** One fetch and one digest, however many replicas are asked. */
+/** Tests that there is one fetch and one digest, however many replicas get requests. */
 export function describeFetching(
   openFleet: () => Promise<TestFleet>,
   race: { providers: number; modules: number },
 ): void {
-  describe('fetching', () => {
-    test('200 clients at three replicas cause one fetch of a cold archive, and one of a module', async () => {
+  describe('fetches in a fleet', () => {
+    test('three replicas fetch an uncached provider once for 200 clients, and an uncached module once', async () => {
       await using fleet = await openFleet()
       const [a, b, c] = [await fleet.start(), await fleet.start(), await fleet.start()]
       const digest = await publishWidget(fleet.origin, '1.0.0', { archiveBytes: 500_000 })
       publishNet(fleet.origin, '1.0.0')
-      // Only documents have a deadline, which a busy machine can miss under this load.
+      // Only metadata requests have a deadline, which a busy machine can miss under this load.
       for (const replica of [a, b, c]) await expect.poll(() => statedDigest(replica, '1.0.0')).toBe(digest)
       const [archives, modules] = await Promise.all([
         Promise.all(Array.from({ length: 200 }, (_, client) => download([a, b][client % 3] ?? c, '1.0.0'))),
@@ -33,21 +33,21 @@ export function describeFetching(
       expect(fleet.origin.requests.filter(({ url }) => url.includes('/files/net-'))).toHaveLength(1)
     })
 
-    test(`two origins that disagree about ${race.providers} versions and ${race.modules} modules: all replicas give one digest for each`, {
+    test(`replicas agree on every digest when origins differ on ${race.providers} provider and ${race.modules} module versions`, {
       timeout: 300_000,
     }, async () => {
       await using other = await startOrigin()
       await using fleet = await openFleet()
       const [a, b, c] = await Promise.all([fleet.start(), fleet.start({ origin: other }), fleet.start()])
-      const atAll = async <T>(ask: (replica: TestMirror) => Promise<T>) => [
-        ...new Set(await Promise.all([a, b, c].map(ask))),
+      const atAll = async <T>(query: (replica: TestMirror) => Promise<T>) => [
+        ...new Set(await Promise.all([a, b, c].map(query))),
       ]
       for (const [side, origin] of [fleet.origin, other].entries()) {
         for (const version of versions(race.providers))
           await publishWidget(origin, version, { files: { program: Buffer.from(`${side} ${version}`) } })
         for (const version of versions(race.modules)) publishNet(origin, version, `# ${side} ${version}\n`)
       }
-      // Each replica knows the answer of its own origin before the race begins.
+      // Each replica has its own origin's metadata before the race begins.
       for (const version of versions(race.providers))
         await expect.poll(() => atAll((replica) => statedDigest(replica, version))).toEqual([DIGEST, DIGEST])
       const pace = { atOnce: 8, signal: new AbortController().signal }
@@ -67,7 +67,7 @@ export function describeFetching(
       await each(versions(race.modules), pace, raceForModule)
     })
 
-    test('a large archive is uploaded while it arrives, and appears in the bucket only if it is the right one', async () => {
+    test('a large archive uploads while it downloads, and appears in the bucket only if its checksum matches', async () => {
       await using fleet = await openFleet()
       const replica = await fleet.start()
       const digest = await publishWidget(fleet.origin, '1.0.0', { archiveBytes: 9_000_000 })
@@ -92,7 +92,7 @@ export function describeFetching(
       expect([count('PUT'), fleet.origin.count('archive')]).toEqual([2, 3])
     })
 
-    test('a new replica serves lists, documents and archives while the origin is down', async () => {
+    test('a new replica serves version lists, metadata and archives while the origin is down', async () => {
       await using fleet = await openFleet()
       const first = await fleet.start()
       const digest = await cacheWidget(fleet, first, '1.0.0')
@@ -107,7 +107,7 @@ export function describeFetching(
       expect(await fetchModule(replica, NET, '1.0.0')).toEqual(files)
     })
 
-    test('a sealed replica serves what reaches the bucket, and connects to no origin', async () => {
+    test('a sealed replica serves the items in the bucket without connecting to any origin', async () => {
       await using untouched = await startOrigin()
       await using fleet = await openFleet()
       const [online, sealed] = [

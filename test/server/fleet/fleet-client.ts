@@ -7,10 +7,10 @@ import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import type { Publication } from '../../fixtures/origin/release.ts'
 import { LINUX, NET, type Replica, type TestFleet, WIDGET } from './fleet-fixture.ts'
 
-/** For a request that is never answered. */
+/** For a request that never gets a response. */
 export const NEVER = new Promise<never>(() => undefined)
 
-/** Holds a replica's matching requests to the bucket until `release`. `arrived` resolves at the first one. */
+/** Pauses a replica's matching requests until `release`. `arrived` resolves at the first match. */
 export function hold({ link }: Pick<Replica, 'link'>, pattern: RegExp) {
   const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]
   link.fault = (request) => {
@@ -32,19 +32,19 @@ export async function publishWidget(
 }
 
 /** The digest of a body; for a failure, status and code. */
-export function outcomeOf(answer: Answer): string {
-  return answer.status === 200 ? hash('sha256', answer.body) : `${answer.status} ${answer.json().code}`
+export function outcomeOf(response: Answer): string {
+  return response.status === 200 ? hash('sha256', response.body) : `${response.status} ${response.json().code}`
 }
 
-/** Downloads the widget; returns as {@link outcomeOf}. */
+/** Returns the archive's digest, or the status and error code. */
 export async function download(mirror: TestMirror, version: string): Promise<string> {
   return outcomeOf(await mirror.archive(WIDGET, version, LINUX))
 }
 
-/** The digest that `VERSION.json` states for Linux; for a failure, status and code. */
+/** The digest that `VERSION.json` declares for Linux, or the status and error code. */
 export async function statedDigest(mirror: TestMirror, version: string): Promise<string | undefined> {
-  const answer = await mirror.version(WIDGET, version)
-  return answer.status === 200 ? answer.json().archives[LINUX]?.hashes[0].replace('zh:', '') : outcomeOf(answer)
+  const response = await mirror.version(WIDGET, version)
+  return response.status === 200 ? response.json().archives[LINUX]?.hashes[0].replace('zh:', '') : outcomeOf(response)
 }
 
 /** The name of a release of the widget in the bucket. */
@@ -71,15 +71,14 @@ export async function cacheWidget(
   return digest
 }
 
-/** Sends a request such as `POST /warm` to the admin API, which must accept it. Returns the document. */
+/** Sends a request such as `POST /warm` to the admin API, which must accept it. Returns the JSON body. */
 export async function operate(mirror: TestMirror, request: string, body?: unknown) {
   const [method = '', path = ''] = request.split(' ')
-  const answer = await askAdmin(mirror, path, { method, body })
-  expect(answer.status, answer.text).toBeLessThan(300)
-  return answer.json
+  const response = await askAdmin(mirror, path, { method, body })
+  expect(response.status, response.text).toBeLessThan(300)
+  return response.json
 }
 
-/** Waits for the end of a job; returns it. */
 export async function jobEnd(mirror: TestMirror, id: string) {
   await expect
     .poll(() => operate(mirror, `GET /jobs/${id}`), { timeout: 90_000, interval: 200 })
@@ -87,7 +86,7 @@ export async function jobEnd(mirror: TestMirror, id: string) {
   return await operate(mirror, `GET /jobs/${id}`)
 }
 
-/** The names of the packages and modules in the folder of a replica. */
+/** The names of the packages and modules in a replica's data directory. */
 export async function cachedAt(mirror: TestMirror): Promise<string[]> {
   const pages = [await operate(mirror, 'GET /packages'), await operate(mirror, 'GET /modules')]
   return pages.flatMap(({ items }) => items.map(({ item }: { item: string }) => item.replace(`${HOST}/`, '')))

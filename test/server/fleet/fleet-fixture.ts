@@ -24,11 +24,11 @@ export const LINUX = 'linux_amd64'
 
 /** How a replica differs from the others. */
 export interface ReplicaOptions extends Partial<MirrorOptions> {
-  /** Keys below `shared`. */
+  /** Settings in the `shared` section. */
   readonly shared?: Record<string, unknown>
-  /** The fault of its link from the start. */
+  /** The initial fault on its link to the bucket. */
   readonly fault?: BucketLink['fault']
-  /** Only for a process: what `Date` says there is this much later. */
+  /** Only for `spawn`: how far ahead the process's `Date` is. */
   readonly clockAheadMs?: number
 }
 
@@ -83,7 +83,7 @@ export class TestFleet implements AsyncDisposable {
     return (await this.bucket.read(name))?.text ?? ''
   }
 
-  /** Writes an object as somebody without the key can. */
+  /** Writes an object directly, as someone without the fleet's key could. */
   async overwrite(name: string, text: string | Buffer): Promise<void> {
     await this.bucket.upload(name, { size: Buffer.byteLength(text), read: () => Readable.from([Buffer.from(text)]) })
   }
@@ -104,7 +104,7 @@ export class TestFleet implements AsyncDisposable {
   }
 }
 
-/** Publishes a version of {@link NET} with this text in `main.tf`. */
+/** Publishes a version of {@link NET_MODULE} with this text in `main.tf`. */
 export function publishNet(origin: TestOrigin, version: string, text = `# ${version}\n`): void {
   const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from(text) })))
   origin.page(HOST, `/files/net-${version}.zip`, { status: 200, headers: {}, body })

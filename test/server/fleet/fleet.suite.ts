@@ -8,7 +8,7 @@ import { type Engine, hasEngine, type LocalServer, startS3 } from './s3-server.t
 import { describeStore } from './store.suite.ts'
 import { describeTampering } from './tampering.suite.ts'
 
-/** Starts an S3 server for the tests around it. The result opens a fleet on it. */
+/** Starts an S3 server for the enclosing tests. Returns a function that opens a fleet on it. */
 export function useEngine(engine: Engine): () => Promise<TestFleet> {
   let s3: LocalServer
   beforeAll(async () => {

@@ -56,7 +56,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await expect.poll(listed).toEqual([])
   })
 
-  test('a replica without a clone knows when a repository was imported again, and cleans it up', async () => {
+  test('a replica without a clone sees that a repository was imported again, and can purge it', async () => {
     const [holder, empty] = await Promise.all([start(), start(SEALED)])
     const purge = async (dryRun: boolean) =>
       (await askAdmin(empty, '/purge', { method: 'POST', body: { prefix: ITEM, dryRun } })).json
@@ -101,7 +101,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await clone(elsewhere, 'fix')).toBe('# fix')
   })
 
-  test('two replicas that fetch different commits for a new tag serve the same one', async () => {
+  test('two replicas that fetch different commits for a new tag serve the same commit', async () => {
     const [first, second] = await Promise.all([start(), start()])
     const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]
     second.link.fault = (request) => {
@@ -120,19 +120,22 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
   test.each([
     { bucket: 'healthy', failures: 0 },
     { bucket: 'failing at first', failures: 6 },
-  ])('another spelling gets the first copy of the fleet, with a bucket that is $bucket', async ({ failures }) => {
-    const [first, second] = await Promise.all([start(), start()])
-    await clone(first)
-    await moveRelease(repository)
-    let failed = 0
-    second.link.fault = (request) => (request.startsWith(`LIST git/${HOST}`) && failed++ < failures ? 503 : undefined)
-    stage.origin.serveGit('acme/Net', repository)
-    expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
-    expect(await fleet.objects('git/')).toEqual([RECORD])
-    expect(failed).toBeGreaterThan(failures)
-  })
+  ])(
+    "a repository name in different letter case gets the fleet's first copy, if the bucket is $bucket",
+    async ({ failures }) => {
+      const [first, second] = await Promise.all([start(), start()])
+      await clone(first)
+      await moveRelease(repository)
+      let failed = 0
+      second.link.fault = (request) => (request.startsWith(`LIST git/${HOST}`) && failed++ < failures ? 503 : undefined)
+      stage.origin.serveGit('acme/Net', repository)
+      expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
+      expect(await fleet.objects('git/')).toEqual([RECORD])
+      expect(failed).toBeGreaterThan(failures)
+    },
+  )
 
-  test('a sealed replica learns of a rename from the bucket', async () => {
+  test('a sealed replica learns from the bucket that a repository was renamed', async () => {
     const online = await start()
     await run(online, 'warm', ITEM)
     stage.origin.serveGit('acme/moved', repository)
@@ -143,7 +146,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await clone(sealed)).toContain('does not serve')
   })
 
-  test('a new replica serves from the bundle while the origin is down, and a lost bundle is replaced', async () => {
+  test('verify replaces a damaged git bundle, and a new replica serves it while the origin is down', async () => {
     const [old, fresh] = await Promise.all([start(), start()])
     await run(old, 'warm', ITEM)
     const [blob = ''] = await fleet.objects('blobs/')
@@ -168,7 +171,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await clone(sealed, 'v2.0.0')).toBe('# two')
   })
 
-  test('a purge keeps the bundle that a fork shares', async () => {
+  test('purging a fork keeps the git bundle that it shares with another repository', async () => {
     const replica = await start()
     stage.origin.serveGit('acme/fork', repository)
     await run(replica, 'warm', ITEM, itemOf('fork'))
@@ -177,7 +180,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await clone(await start(SEALED))).toBe('# one')
   })
 
-  test('a moved tag stays at all replicas until an operator accepts it at one', async () => {
+  test("all replicas serve a moved tag's old commit until an operator accepts the change", async () => {
     const [one, other, sealed] = await Promise.all([start(), start(), start(SEALED)])
     await run(one, 'warm', ITEM)
     await moveRelease(repository)
@@ -187,7 +190,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await expect.poll(() => fleet.objects('blobs/')).toHaveLength(1)
   })
 
-  test('a purge at a replica without the repository reaches all, also one that was cut off', async () => {
+  test('a repository purge at a replica without a clone reaches all replicas, even after a disconnection', async () => {
     const [empty, one, away] = await Promise.all([start(), start(), start()])
     for (const replica of [one, away]) await run(replica, 'warm', ITEM)
     await moveRelease(repository)
@@ -207,7 +210,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await clone(away)).toBe('# moved')
   })
 
-  test('an import at one sealed replica is served by another', async () => {
+  test('a repository imported at one sealed replica is served by another replica', async () => {
     await using outside = await stage.start()
     const [one, other] = await Promise.all([start(SEALED), start(SEALED)])
     const file = stage.newPath()
@@ -229,7 +232,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await stage.clone(sealed, 'net')).toBe('# one')
   })
 
-  test('a record that is unreachable, altered or deleted does not change what a replica serves', async () => {
+  test("a replica keeps serving a tag's commit if its bucket record is unreachable, altered or deleted", async () => {
     const [one, fresh] = await Promise.all([start(), start()])
     await run(one, 'warm', ITEM)
     const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]

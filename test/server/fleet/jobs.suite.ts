@@ -22,21 +22,21 @@ export async function startStuckJob(fleet: TestFleet, owner: TestMirror): Promis
 
 /** Jobs and leases when replicas die or disagree about the time. */
 export function describeJobs(openFleet: () => Promise<TestFleet>): void {
-  describe('takeover', () => {
-    test('a job continues at another replica after its owner was killed, and no finished item runs again', async () => {
+  describe('job and lease takeover', () => {
+    test("another replica continues a killed replica's job without repeating finished items", async () => {
       await using fleet = await openFleet()
       const owner = await fleet.spawn({ clockAheadMs: HOUR })
       const id = await startStuckJob(fleet, owner)
       await owner.kill()
-      const heir = await fleet.start({ shared: { takeoverAfter: '500ms' } })
+      const successor = await fleet.start({ shared: { takeoverAfter: '500ms' } })
       const watcher = await fleet.start({ shared: { takeoverAfter: '1h' } })
       const events = askAdmin(watcher, `/jobs/${id}/events`)
       expect(await jobEnd(watcher, id)).toMatchObject({ state: 'done', outcomes: { done: 6, held: 0, failed: 0 } })
-      expect([fleet.origin.count('archive'), (await cachedAt(heir)).length]).toEqual([4, 4])
+      expect([fleet.origin.count('archive'), (await cachedAt(successor)).length]).toEqual([4, 4])
       expect((await events).text).toContain('"state":"done"')
     })
 
-    test('with clocks an hour apart, nobody takes the work of a live replica, and all accept its records', async () => {
+    test('an hour of clock skew between replicas causes no false takeovers or rejected records', async () => {
       await using fleet = await openFleet()
       const [behind, ahead] = [await fleet.start(), await fleet.spawn({ clockAheadMs: HOUR })]
       const digests = {

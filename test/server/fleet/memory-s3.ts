@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers'
 /** Small, so that tests need several pages. */
 const PAGE_SIZE = 20
 
-/** How a server differs from the plain one. It may change the request, or answer it and return the response. */
+/** How a server deviates from plain S3. It may change the request, or respond to it and return the response. */
 export type Quirk = (request: IncomingMessage, response: ServerResponse, body: Buffer) => ServerResponse | undefined
 
 /** The part of S3 that a fleet uses, in memory, for one bucket. It checks no signatures. */
@@ -31,14 +31,14 @@ export function createMemoryS3(bucket: string, quirk?: Quirk): RequestListener {
     const page = names.slice(0, PAGE_SIZE)
     const rows = page.map((name) => {
       const { etag, body, at } = objects.get(name) ?? {}
-      const facts = `<ETag>${etag}</ETag><Size>${body?.length}</Size><LastModified>${at?.toISOString()}</LastModified>`
-      return `<Contents><Key>${name}</Key>${facts}</Contents>`
+      const fields = `<ETag>${etag}</ETag><Size>${body?.length}</Size><LastModified>${at?.toISOString()}</LastModified>`
+      return `<Contents><Key>${name}</Key>${fields}</Contents>`
     })
     const next = `<IsTruncated>${names.length > PAGE_SIZE}</IsTruncated><NextContinuationToken>${page.at(-1)}</NextContinuationToken>`
     return `<ListBucketResult>${next}${rows.join('')}</ListBucketResult>`
   }
 
-  function answer(
+  function respond(
     { method = '', url = '', headers }: IncomingMessage,
     body: Buffer,
     response: ServerResponse,
@@ -70,12 +70,12 @@ export function createMemoryS3(bucket: string, quirk?: Quirk): RequestListener {
 
   return (request, response) =>
     void buffer(request).then(
-      (body) => quirk?.(request, response, body) ?? answer(request, body, response),
+      (body) => quirk?.(request, response, body) ?? respond(request, body, response),
       () => response.destroy(),
     )
 }
 
-/** Answers as S3 does when it refuses a request. */
+/** Sends an error in the XML format of S3. */
 export function sendS3Error(response: ServerResponse, status: number, code: string, text = ''): ServerResponse {
   return response
     .writeHead(status, { 'content-type': 'application/xml' })

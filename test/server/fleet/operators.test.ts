@@ -21,8 +21,8 @@ import { startStuckJob } from './jobs.suite.ts'
 const openFleet = useEngine('memory')
 const PACKAGE = `${WIDGET} 1.0.0 ${LINUX}`
 
-describe('what an operator does at a replica that has nothing cached', () => {
-  test('refresh replaces a provider and a module everywhere, but only with accept', async () => {
+describe('admin operations at a replica that has nothing cached', () => {
+  test('refresh replaces a changed provider and module at all replicas, but only with accept', async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, holder, '1.0.0')
@@ -40,7 +40,7 @@ describe('what an operator does at a replica that has nothing cached', () => {
     await expect.poll(() => fetchModule(holder, NET, '1.0.0')).toEqual({ 'main.tf': '# new\n' })
   })
 
-  test('refresh shows a new version in the lists of all', async () => {
+  test('a refresh at one replica makes a new version appear at the other replicas', async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, holder, '1.0.0')
@@ -49,7 +49,7 @@ describe('what an operator does at a replica that has nothing cached', () => {
     await expect.poll(async () => Object.keys((await holder.index(WIDGET)).json().versions)).toContain('2.0.0')
   })
 
-  test('purge removes archives everywhere; only forget lets them come back with other bytes', async () => {
+  test('purge removes archives at all replicas, and only forget allows different content afterward', async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     const first = await cacheWidget(fleet, holder, '1.0.0')
@@ -88,7 +88,7 @@ describe('what an operator does at a replica that has nothing cached', () => {
     expect(await fleet.objects('blobs/')).toHaveLength(1)
   })
 
-  test('a replica that missed a purge catches up, even if the list of changes is lost', async () => {
+  test('a replica that missed a purge catches up, even if the change feed is lost', async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, holder, '1.0.0')
@@ -101,7 +101,7 @@ describe('what an operator does at a replica that has nothing cached', () => {
     await expect.poll(() => cachedAt(holder)).toEqual([])
   })
 
-  test('pins protect at all replicas, new ones too, and every action is in the audit log of the bucket', async () => {
+  test("pins protect items at all replicas, and every action is in the bucket's audit log", async () => {
     await using fleet = await openFleet()
     const [holder, empty] = [await fleet.start(), await fleet.start()]
     await cacheWidget(fleet, holder, '1.0.0')
@@ -119,7 +119,7 @@ describe('what an operator does at a replica that has nothing cached', () => {
     expect(JSON.parse(await fleet.read(line)).signed.content).toMatchObject({ replica: hostname(), result: 'done' })
   })
 
-  test('listings and statistics say that they are those of one replica', async () => {
+  test('listings and statistics name the replica that they describe', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.start()
     for (const path of ['packages', 'modules', 'stats'])
@@ -127,8 +127,8 @@ describe('what an operator does at a replica that has nothing cached', () => {
   })
 })
 
-describe('jobs', () => {
-  test('any replica lists and cancels a job', async () => {
+describe('jobs in a fleet', () => {
+  test("a replica can list and cancel another replica's job", async () => {
     await using fleet = await openFleet()
     const [owner, other] = [
       await fleet.start({ shared: { takeoverAfter: '2s' } }),
@@ -144,16 +144,16 @@ describe('jobs', () => {
     expect((await askAdmin(other, '/jobs/unknown')).status).toBe(404)
   })
 
-  test('a replica that stops hands over its jobs and leases at once', async () => {
+  test('a stopping replica hands over its jobs and leases immediately', async () => {
     await using fleet = await openFleet()
-    const [owner, heir] = [await fleet.start(), await fleet.start({ shared: { takeoverAfter: '1h' } })]
+    const [owner, successor] = [await fleet.start(), await fleet.start({ shared: { takeoverAfter: '1h' } })]
     const id = await startStuckJob(fleet, owner)
     await owner.restart()
-    expect(await jobEnd(heir, id)).toMatchObject({ state: 'done', outcomes: { done: 6 } })
+    expect(await jobEnd(successor, id)).toMatchObject({ state: 'done', outcomes: { done: 6 } })
     expect(owner.logText).not.toContain('taking over a download')
   })
 
-  test('an owner that was paused is refused when it wakes up', async () => {
+  test('a paused replica cannot continue a job that another replica has taken over', async () => {
     await using fleet = await openFleet()
     const owner = await fleet.spawn()
     const id = await startStuckJob(fleet, owner)
@@ -165,7 +165,7 @@ describe('jobs', () => {
     expect([ended.outcomes.done, fleet.origin.count('archive')]).toEqual([6, 4])
   })
 
-  test('the next owner reads a long request, and follows the calls of modules that the previous one fetched', async () => {
+  test('a replica that takes over a large warm job fetches the dependencies of already fetched modules', async () => {
     await using fleet = await openFleet()
     const owner = await fleet.start()
     const calling = (version: string) => moduleCalls({ net: { source: `${HOST}/${NET}`, version } })
@@ -182,7 +182,7 @@ describe('jobs', () => {
   })
 })
 
-test('a cleanup at an empty replica removes everywhere what a waiting warm at another did not pin', async () => {
+test("a cleanup at an empty replica purges fleet-wide, except items pinned by another replica's warm", async () => {
   await using fleet = await openFleet()
   const [holder, empty] = [await fleet.start(), await fleet.start({ config: { mode: 'sealed' } })]
   for (const version of ['1.0.0', '2.0.0']) await cacheWidget(fleet, holder, version)
@@ -200,7 +200,7 @@ test('a cleanup at an empty replica removes everywhere what a waiting warm at an
   expect(await download(empty, '1.0.0')).toBe(await statedDigest(holder, '1.0.0'))
 })
 
-test('an export has the pin set that another replica has just changed', async () => {
+test('an export uses a pin set that another replica has just changed', async () => {
   await using fleet = await openFleet()
   const first = await fleet.start()
   for (const version of ['1.0.0', '2.0.0']) await cacheWidget(fleet, first, version)

@@ -17,8 +17,8 @@ import { NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.ts'
 
 /** What clients get when the bucket fails. */
 export function describeOutages(openFleet: () => Promise<TestFleet>): void {
-  describe('a bucket that fails', () => {
-    test('silent: what is cached and new documents are served, and cold archives when it is back', async () => {
+  describe('bucket failures', () => {
+    test('while the bucket hangs, cached items and metadata are served, and uncached archives wait', async () => {
       await using fleet = await openFleet()
       const replica = await fleet.start()
       const cold = await publishWidget(fleet.origin, '2.0.0')
@@ -29,7 +29,7 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       replica.link.requests.length = 0
       expect([await download(replica, '1.0.0'), await statedDigest(replica, '1.0.0')]).toEqual([cached, cached])
       expect(replica.link.requests.filter((request) => /releases|blobs/.test(request))).toEqual([])
-      // A document that waited for the bucket would miss its deadline, and be a 504.
+      // A metadata request that waited for the bucket would miss its deadline and return 504.
       expect(await statedDigest(replica, '2.0.0')).toBe(cold)
       expect([(await replica.index(WIDGET)).status, (await replica.ask('/readyz')).status]).toEqual([200, 200])
       expect((await replica.ask(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
@@ -44,7 +44,7 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       { fault: 503, outageTimeout: '300ms', code: 'BUCKET_UNAVAILABLE' },
       { fault: 403, outageTimeout: '1h', code: 'BUCKET_REFUSED' },
     ] as const)(
-      '$fault for one replica: only its cold archives fail, with $code',
+      'a replica that gets $fault from the bucket fails only uncached archives, with $code',
       async ({ fault, outageTimeout, code }) => {
         await using fleet = await openFleet()
         const [replica, other] = [await fleet.start({ shared: { outageTimeout } }), await fleet.start()]
@@ -62,22 +62,25 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
     test.each([
       { what: 'every request', silent: /./ },
       { what: 'archives only', silent: /blobs/ },
-    ])('silent for $what: a cold archive fails after one try, and a restart does not wait', async ({ silent }) => {
-      await using fleet = await openFleet()
-      const replica = await fleet.start({ shared: { outageTimeout: '2s' } })
-      await publishWidget(fleet.origin, '2.0.0')
-      const cached = await cacheWidget(fleet, replica, '1.0.0')
-      replica.link.fault = (request) => (silent.test(request) ? NEVER : undefined)
-      replica.link.requests.length = 0
-      expect(await download(replica, '2.0.0')).toBe('503 BUCKET_UNAVAILABLE')
-      expect(
-        replica.link.requests.filter((request) => silent.test(request) && /blobs|2\.0/.test(request)),
-      ).toHaveLength(1)
-      await replica.restart()
-      expect(await download(replica, '1.0.0')).toBe(cached)
-    })
+    ])(
+      'if the bucket hangs for $what, an uncached archive fails after one attempt, and a restart works',
+      async ({ silent }) => {
+        await using fleet = await openFleet()
+        const replica = await fleet.start({ shared: { outageTimeout: '2s' } })
+        await publishWidget(fleet.origin, '2.0.0')
+        const cached = await cacheWidget(fleet, replica, '1.0.0')
+        replica.link.fault = (request) => (silent.test(request) ? NEVER : undefined)
+        replica.link.requests.length = 0
+        expect(await download(replica, '2.0.0')).toBe('503 BUCKET_UNAVAILABLE')
+        expect(
+          replica.link.requests.filter((request) => silent.test(request) && /blobs|2\.0/.test(request)),
+        ).toHaveLength(1)
+        await replica.restart()
+        expect(await download(replica, '1.0.0')).toBe(cached)
+      },
+    )
 
-    test('slow, with a torn body, without LIST: the archive still comes from the bucket', async () => {
+    test('an archive comes from the bucket despite slow reads, truncated bodies and a hanging LIST', async () => {
       await using fleet = await openFleet()
       const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0', { archiveBytes: 300_000 })
       const replica = await fleet.start()
@@ -91,7 +94,7 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       expect([(await replica.index(WIDGET)).status, tears, fleet.origin.count('archive')]).toEqual([200, -1, 1])
     })
 
-    test('answers to writes are lost: the replica recognizes its own lease and record', async () => {
+    test('a replica recognizes its own lease and record when the responses to its writes are lost', async () => {
       await using fleet = await openFleet()
       const replica = await fleet.start({ shared: { takeoverAfter: '1h' } })
       const seen = new Set<string>()
@@ -101,7 +104,7 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       expect([seen.size, fleet.origin.count('archive')]).toEqual([4, 1])
     })
 
-    test('wrong bytes under a digest reach no client, and are replaced', async () => {
+    test('a corrupted archive in the bucket reaches no client, and is replaced', async () => {
       await using fleet = await openFleet()
       const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
       await fleet.overwrite(blobName(digest), 'wrong')
@@ -111,14 +114,14 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       await expect.poll(() => fleet.read(blobName(digest))).toMatch(/^PK/)
     })
 
-    test('an expired archive is fetched again, and must have the frozen bytes', async () => {
+    test('an archive deleted from the bucket is fetched again, and must match the frozen digest', async () => {
       await using fleet = await openFleet()
       await fleet.bucket.delete(blobName(await cacheWidget(fleet, await fleet.start(), '1.0.0')))
       await publishWidget(fleet.origin, '1.0.0')
       expect(await download(await fleet.start(), '1.0.0')).toBe('502 CHECKSUM_MISMATCH')
     })
 
-    test('emptied: replicas keep their copies, verify fills it again, and an operator decides a conflict', async () => {
+    test('verify refills an emptied bucket, and a replica keeps a conflicting copy until refresh --accept', async () => {
       await using fleet = await openFleet()
       const old = await fleet.start()
       const [kept, before] = [await cacheWidget(fleet, old, '1.0.0'), await cacheWidget(fleet, old, '2.0.0')]

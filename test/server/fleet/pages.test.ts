@@ -12,7 +12,7 @@ import { NET } from './fleet-fixture.ts'
 
 const openFleet = useEngine('memory')
 
-test('a replica that has nothing cached shows the items, READMEs, callers and traffic of the others', async () => {
+test("an empty replica's web pages show other replicas' items, READMEs, callers and traffic", async () => {
   await using fleet = await openFleet()
   const config = {
     page: { catalog: 'all' },

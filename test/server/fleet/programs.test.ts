@@ -5,7 +5,7 @@ import { useEngine } from './fleet.suite.ts'
 
 const openFleet = useEngine('memory')
 
-test('a program that one replica has fetched is served and cleaned up by a sealed one, and does not break the export of one without programs', async () => {
+test('a sealed replica serves and purges a shared Terragrunt release, which exports omit if programs are off', async () => {
   await using fleet = await openFleet()
   await using site = await startReleaseSite()
   const { programs } = site

@@ -9,7 +9,7 @@ import { WIDGET } from './fleet-fixture.ts'
 const openFleet = useEngine('memory')
 const PURGE = `/packages/${HOST}/${WIDGET}`
 
-test("a list has what another replica cached, although this replica's list of the origin is older or newer", async () => {
+test("a version list includes versions cached by another replica, even if the origin's list lacks them", async () => {
   await using fleet = await openFleet()
   const [a, b] = [await fleet.start(), await fleet.start()]
   const listed = async () => Object.keys((await b.index(WIDGET)).json().versions)
@@ -22,7 +22,7 @@ test("a list has what another replica cached, although this replica's list of th
   await expect.poll(listed).toEqual(['1.0.0', '2.0.0'])
 })
 
-test('a document states the frozen digest of a replaced version, although the first read of the bucket fails', async () => {
+test("metadata keeps a republished version's frozen digest, even if the first bucket read fails", async () => {
   await using fleet = await openFleet()
   const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
   await publishWidget(fleet.origin, '1.0.0')
@@ -48,7 +48,7 @@ test('verify replaces a truncated archive in the bucket, and fails if its replic
   })
 })
 
-test('a damaged set of pins stops a purge; a replica that knows the set restores it and keeps its items', async () => {
+test('a damaged pin set blocks a purge, and a replica with a copy restores the set and keeps its items', async () => {
   await using fleet = await openFleet()
   const holder = await fleet.start({ shared: { syncEvery: '1h' } })
   await cacheWidget(fleet, holder, '1.0.0')
@@ -72,7 +72,7 @@ test('a running replica fills an emptied bucket again', async () => {
   await expect.poll(() => fleet.objects()).toEqual(names)
 })
 
-test('an upload that was lost is made up for when the version is used after a restart', async () => {
+test('a failed upload to the bucket is retried when the version is used after a restart', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start({ fault: (request) => (request.startsWith('PUT blobs') ? 403 : undefined) })
   const digest = await publishWidget(fleet.origin, '1.0.0')
@@ -83,7 +83,7 @@ test('an upload that was lost is made up for when the version is used after a re
   await expect.poll(() => fleet.objects('blobs/')).toEqual([blobName(digest)])
 })
 
-test('a purge reaches the other replicas even if its end is never announced', async () => {
+test('a purge reaches the other replicas even if announcing its completion fails', async () => {
   await using fleet = await openFleet()
   const [holder, other] = [await fleet.start(), await fleet.start()]
   await cacheWidget(fleet, holder, '1.0.0')
@@ -95,7 +95,7 @@ test('a purge reaches the other replicas even if its end is never announced', as
   await expect.poll(() => fleet.read('changes.json')).toContain('"end"')
 })
 
-test('an idle replica sends one request in each interval, also after jobs and pins', async () => {
+test('an idle replica only polls the change feed, even after jobs and pin changes', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start({ shared: { syncEvery: '200ms' } })
   await operate(replica, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })

@@ -9,8 +9,8 @@ import { download, NEVER, publishWidget, statedDigest, versions } from './fleet-
 import { LINUX, type TestFleet, WIDGET } from './fleet-fixture.ts'
 import { startRoundRobin } from './round-robin.ts'
 
-/** Where a fetch stands still: at its nth request of a kind to the bucket, or at the origin. */
-const MOMENTS: readonly ({ request: string; nth?: number } | { origin: Behaviour })[] = [
+/** Where a fetch is paused: at its nth bucket request of a kind, or at the origin. */
+const KILL_POINTS: readonly ({ request: string; nth?: number } | { origin: Behaviour })[] = [
   { request: 'GET blobs' },
   { request: 'PUT leases' },
   { origin: { hang: true } },
@@ -25,20 +25,20 @@ const MOMENTS: readonly ({ request: string; nth?: number } | { origin: Behaviour
 
 /** Killing and replacing replicas while clients use them. */
 export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
-  describe('restarts', () => {
-    test('SIGKILL at ten moments of a fetch costs at most one more fetch, and fails no client of another replica', async () => {
+  describe('replica restarts', () => {
+    test('killing a replica at any of ten stages of a fetch costs at most one refetch, and fails no other replica', async () => {
       await using fleet = await openFleet()
       const { origin } = fleet
       const victim = await fleet.spawn({ shared: { outageTimeout: '1h' }, config: { upstream: { idleTimeout: '1h' } } })
       const others = [await fleet.start(), await fleet.start()]
       const fetches = await Promise.all(
-        MOMENTS.map(async (moment, index) => {
+        KILL_POINTS.map(async (moment, index) => {
           const version = `1.0.${index}`
           const fault = 'origin' in moment ? origin.fault({ kind: 'archive', version }, moment.origin) : undefined
           return { moment, version, fault, digest: await publishWidget(origin, version), requests: 0, isHeld: false }
         }),
       )
-      // Only documents have a deadline, which a busy machine can miss when all are fetched at once.
+      // Only metadata requests have a deadline, which a busy machine can miss when all run concurrently.
       for (const { version, digest } of fetches)
         for (const replica of [victim, ...others]) await expect.poll(() => statedDigest(replica, version)).toBe(digest)
       victim.link.fault = (request) => {
@@ -61,9 +61,9 @@ export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
         await expect.poll(() => fetch.isHeld || Boolean(fetch.fault?.struck)).toBe(true)
       }
       origin.reset()
-      const answers = fetches.map(({ version }) => Promise.all(others.map((replica) => download(replica, version))))
+      const responses = fetches.map(({ version }) => Promise.all(others.map((replica) => download(replica, version))))
       await victim.kill()
-      expect(await Promise.all(answers)).toEqual(fetches.map(({ digest }) => [digest, digest]))
+      expect(await Promise.all(responses)).toEqual(fetches.map(({ digest }) => [digest, digest]))
       expect(await Promise.all(own), 'its own clients get the right bytes or a broken connection').not.toContain(false)
       const again = fetches.map(({ version }) => origin.count(`archive ${WIDGET} ${version}`))
       expect(Math.max(...again)).toBe(1)
@@ -112,7 +112,7 @@ export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
       expect(fleet.origin.count('archive')).toBe(8)
     })
 
-    test('a replica that stops finishes its upload and gives its lease back', async () => {
+    test('a stopping replica finishes its upload and releases its lease', async () => {
       await using fleet = await openFleet()
       const replica = await fleet.spawn()
       const digest = await publishWidget(fleet.origin, '1.0.0')

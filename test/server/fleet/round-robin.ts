@@ -4,17 +4,17 @@ import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startTlsFront } from '../../fixtures/tls-front.ts'
 import { serveLocally } from './s3-server.ts'
 
-/** A load balancer that ends TLS. */
+/** A load balancer that terminates TLS. */
 export interface RoundRobin extends AsyncDisposable {
   readonly url: string
   readonly caPem: string
   /** The balancer without TLS. */
   readonly plainUrl: string
-  /** Who gets requests. Tests change it. */
+  /** The replicas that get requests. Tests change the list. */
   replicas: TestMirror[]
   /** Awaited before each request is passed on. */
   beforeRequest: ((path: string) => Promise<void>) | undefined
-  /** How many requests a replica has not begun to answer. */
+  /** How many requests a replica has not begun to respond to. */
   unanswered(replica: TestMirror): number
 }
 
@@ -27,23 +27,23 @@ export async function startRoundRobin(replicas: TestMirror[]): Promise<RoundRobi
     const replica = balancer.replicas[turn++ % balancer.replicas.length] as TestMirror
     waiting.set(outgoing, replica)
     const { port } = new URL(replica.url)
-    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (answer) => {
+    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (response) => {
       waiting.delete(outgoing)
-      pipeline(answer, outgoing.writeHead(answer.statusCode ?? 502, answer.headers), () => undefined)
+      pipeline(response, outgoing.writeHead(response.statusCode ?? 502, response.headers), () => undefined)
     })
     passed.on('error', () => waiting.delete(outgoing.destroy())).end()
   })
   const plainUrl = `http://127.0.0.1:${server.port}/`
-  const front = await startTlsFront({ prefix: '', target: plainUrl })
+  const proxy = await startTlsFront({ prefix: '', target: plainUrl })
   const balancer: RoundRobin = {
-    url: front.url.replace('localhost', '127.0.0.1'),
-    caPem: front.caPem,
+    url: proxy.url.replace('localhost', '127.0.0.1'),
+    caPem: proxy.caPem,
     plainUrl,
     replicas,
     beforeRequest: undefined,
     unanswered: (replica) => [...waiting.values()].filter((each) => each === replica).length,
     async [Symbol.asyncDispose]() {
-      await front[Symbol.asyncDispose]()
+      await proxy[Symbol.asyncDispose]()
       await server[Symbol.asyncDispose]()
     },
   }

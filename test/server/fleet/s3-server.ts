@@ -15,7 +15,7 @@ import { createMemoryS3 } from './memory-s3.ts'
 /** The one bucket of every server. Tests use prefixes. */
 export const BUCKET = 'fleet'
 
-/** With these variables the SDK reads no file of the user and asks no metadata service. */
+/** With these variables, the SDK reads none of the user's files and queries no metadata service. */
 export const S3_ENV = {
   AWS_ACCESS_KEY_ID: 'test-access',
   AWS_SECRET_ACCESS_KEY: 'test-secret-of-the-bucket',
@@ -42,7 +42,7 @@ export function hasEngine(engine: Engine): boolean {
   return engine === 'memory' || hasPrograms(engine)
 }
 
-/** Starts an S3 server with the bucket {@link BUCKET}. The caller disposes of it. */
+/** Starts an S3 server with the bucket {@link TEST_BUCKET_NAME}. The caller disposes of it. */
 export async function startS3(engine: Engine): Promise<LocalServer> {
   return await (engine === 'memory' ? serveLocally(createMemoryS3(BUCKET)) : startProgram(engine))
 }
@@ -62,23 +62,23 @@ export async function serveLocally(listener: RequestListener): Promise<LocalServ
 
 async function startProgram(engine: 'minio' | 'weed'): Promise<LocalServer> {
   await using started = new AsyncDisposableStack()
-  const folder = await mkdtemp(join(tmpdir(), 'test-s3-'))
-  started.defer(() => rm(folder, { recursive: true, force: true }))
+  const directory = await mkdtemp(join(tmpdir(), 'test-s3-'))
+  started.defer(() => rm(directory, { recursive: true, force: true }))
   const ports = await freePorts(8)
   const [port = 0] = ports
   started.defer(async () => {
-    // SeaweedFS has no option for where these go.
+    // SeaweedFS has no option for the location of these sockets.
     for await (const socket of glob(`/tmp/seaweedfs-*-grpc-{${ports}}.sock`)) await rm(socket, { force: true })
   })
   const args =
     engine === 'minio'
-      ? ['--address', `127.0.0.1:${port}`, '--quiet', join(folder, 'data')]
-      : seaweedOptions(folder, ports)
+      ? ['--address', `127.0.0.1:${port}`, '--quiet', join(directory, 'data')]
+      : seaweedOptions(directory, ports)
   const minio = { MINIO_ROOT_USER: S3_ENV.AWS_ACCESS_KEY_ID, MINIO_ROOT_PASSWORD: S3_ENV.AWS_SECRET_ACCESS_KEY }
   const quiet = { MINIO_UPDATE: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_BROWSER: 'off' }
-  const env = { ...S3_ENV, ...minio, ...quiet, HOME: folder, TMPDIR: folder }
+  const env = { ...S3_ENV, ...minio, ...quiet, HOME: directory, TMPDIR: directory }
   const child = spawn(findPrograms(engine)[0] ?? engine, ['server', ...args], {
-    cwd: folder,
+    cwd: directory,
     env,
     stdio: ['ignore', 'ignore', 'pipe'],
   })
@@ -94,17 +94,17 @@ async function startProgram(engine: 'minio' | 'weed'): Promise<LocalServer> {
   return Object.assign(started.move(), { port })
 }
 
-function seaweedOptions(folder: string, ports: readonly number[]): string[] {
+function seaweedOptions(directory: string, ports: readonly number[]): string[] {
   const listeners = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])
   return [
     ...listeners.map((name, index) => `-${name}=${ports[index]}`),
     ...['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false', '-master.peers=none'],
-    ...['-s3', '-s3.port.iceberg=0', `-s3.localSocket=${folder}/s3`, `-filer.localSocket=${folder}/filer`],
-    ...[`-dir=${folder}`, '-volume.max=30', '-volume.minFreeSpace=0', '-master.volumeSizeLimitMB=1000'],
+    ...['-s3', '-s3.port.iceberg=0', `-s3.localSocket=${directory}/s3`, `-filer.localSocket=${directory}/filer`],
+    ...[`-dir=${directory}`, '-volume.max=30', '-volume.minFreeSpace=0', '-master.volumeSizeLimitMB=1000'],
   ]
 }
 
-/** True once the bucket takes an object. */
+/** True once the bucket accepts an object. */
 async function createBucket(port: number): Promise<boolean> {
   const client = new S3Client({ endpoint: `http://127.0.0.1:${port}`, forcePathStyle: true, maxAttempts: 1 })
   const limit = { abortSignal: AbortSignal.timeout(10_000) }

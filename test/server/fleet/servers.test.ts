@@ -21,10 +21,10 @@ const createsObject = ({ method, url = '' }: IncomingMessage): boolean =>
   method === 'PUT' ? !url.includes('partNumber') : /[?&]uploads/.test(url)
 
 async function writeTemporary(text: string): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'test-aws-'))
-  onTestFinished(() => rm(folder, { recursive: true }))
-  await writeFile(join(folder, 'file'), text)
-  return join(folder, 'file')
+  const directory = await mkdtemp(join(tmpdir(), 'test-aws-'))
+  onTestFinished(() => rm(directory, { recursive: true }))
+  await writeFile(join(directory, 'file'), text)
+  return join(directory, 'file')
 }
 
 function oneWriteASecond(): Quirk {
@@ -63,7 +63,7 @@ test.each<{ server: string; quirk: Quirk; shared?: Record<string, unknown> }>([
       return isRight ? undefined : sendS3Error(response, 403, 'AccessDenied')
     },
   },
-])('small and multipart archives are shared through a server that $server', async ({ quirk, shared = {} }) => {
+])('replicas share small and multipart archives through an S3 server that $server', async ({ quirk, shared = {} }) => {
   await using s3 = await serveLocally(createMemoryS3(BUCKET, quirk))
   await using fleet = await TestFleet.open(s3)
   const writer = await fleet.start({ shared })
@@ -85,38 +85,44 @@ test.each([
   [400, 'AuthorizationHeaderMalformed', 'the region us-east-1 is wrong', 'REFUSED', 'shared.region'],
   [400, 'ThrottlingException', 'Rate exceeded', 'UNAVAILABLE', 'try again'],
   [400, 'KMS.ThrottlingException', 'Rate exceeded', 'UNAVAILABLE', 'try again'],
-])("%i %s passes on the server's text without credentials", async (status, code, text, outcome, remedy) => {
-  const quoted = `${text} for ${S3_ENV.AWS_ACCESS_KEY_ID}`
-  await using s3 = await serveLocally((_, response) => sendS3Error(response, status, code, quoted))
-  using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
-  await expect(bucket.write('a', '', { replaces: undefined })).rejects.toMatchObject({
-    code: `BUCKET_${outcome}`,
-    message: expect.stringMatching(`${status} ${code}: ${text} for \\[redacted\\].*${remedy}`),
-  })
-})
+])(
+  "the S3 error %i %s is reported with the server's text and a remedy, without credentials",
+  async (status, code, text, outcome, remedy) => {
+    const quoted = `${text} for ${S3_ENV.AWS_ACCESS_KEY_ID}`
+    await using s3 = await serveLocally((_, response) => sendS3Error(response, status, code, quoted))
+    using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
+    await expect(bucket.write('a', '', { replaces: undefined })).rejects.toMatchObject({
+      code: `BUCKET_${outcome}`,
+      message: expect.stringMatching(`${status} ${code}: ${text} for \\[redacted\\].*${remedy}`),
+    })
+  },
+)
 
 test.each([
   { env: { AWS_REGION: 'eu-west-1', AWS_DEFAULT_REGION: 'eu-west-2' }, region: 'eu-west-1' },
   { env: { AWS_DEFAULT_REGION: 'eu-west-2' }, region: 'eu-west-2' },
   { env: {}, profile: '[default]\nregion = eu-west-3\n', region: 'eu-west-3' },
   { env: {}, region: 'us-east-1' },
-])('requests are signed for $region', async ({ env, profile = '', region }) => {
-  const variables = { AWS_REGION: '', AWS_DEFAULT_REGION: '', AWS_CONFIG_FILE: await writeTemporary(profile), ...env }
-  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
-  await using s3 = await serveLocally(({ headers }, response) => response.end(headers.authorization))
-  using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
-  expect((await bucket.read('a'))?.text).toContain(`/${region}/s3/`)
-})
+])(
+  'S3 requests are signed for the region $region from the environment, profile or default',
+  async ({ env, profile = '', region }) => {
+    const variables = { AWS_REGION: '', AWS_DEFAULT_REGION: '', AWS_CONFIG_FILE: await writeTemporary(profile), ...env }
+    for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
+    await using s3 = await serveLocally(({ headers }, response) => response.end(headers.authorization))
+    using bucket = openS3Bucket({ bucket: BUCKET, endpoint: `http://127.0.0.1:${s3.port}` })
+    expect((await bucket.read('a'))?.text).toContain(`/${region}/s3/`)
+  },
+)
 
-test('AWS_CA_BUNDLE is trusted', async () => {
+test('connections to the bucket trust the CA in AWS_CA_BUNDLE', async () => {
   await using s3 = await serveLocally(createMemoryS3(BUCKET))
   await using fleet = await TestFleet.open(s3)
-  await using front = await startTlsFront({ prefix: '', target: `http://127.0.0.1:${s3.port}` })
-  vi.stubEnv('AWS_CA_BUNDLE', await writeTemporary(front.caPem))
-  await cacheWidget(fleet, await fleet.start({ shared: { endpoint: front.url } }), '1.0.0')
+  await using proxy = await startTlsFront({ prefix: '', target: `http://127.0.0.1:${s3.port}` })
+  vi.stubEnv('AWS_CA_BUNDLE', await writeTemporary(proxy.caPem))
+  await cacheWidget(fleet, await fleet.start({ shared: { endpoint: proxy.url } }), '1.0.0')
 })
 
-describe('with web identity', () => {
+describe('AWS web identity credentials', () => {
   const TOKEN = 'eyJhbGciOiJub25lIn0.e30.signature'
   const GRANT = `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
     <AccessKeyId>from-sts</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>
@@ -143,7 +149,7 @@ describe('with web identity', () => {
     await using s3 = await serveLocally(createMemoryS3(BUCKET, quirk))
     await using proxy = await start(s3.port)
     await using fleet = await TestFleet.open(s3)
-    // Its own client keeps the credentials of the environment.
+    // Makes the fixture's own client load the credentials from the environment before they change.
     await fleet.objects()
     await useWebIdentity('http://sts.acme.test')
     const replica = await fleet.start({
@@ -158,7 +164,7 @@ describe('with web identity', () => {
     [400, 'InvalidIdentityToken', 'REFUSED', 'trust policy'],
     [400, 'Throttling', 'UNAVAILABLE', 'try again'],
     [400, 'IDPCommunicationError', 'UNAVAILABLE', 'try again'],
-  ])('%i %s of STS is not blamed on S3', async (status, code, outcome, remedy) => {
+  ])('the STS error %i %s is reported as a failure to get credentials', async (status, code, outcome, remedy) => {
     const error = `<ErrorResponse><Error><Code>${code}</Code><Message>no role for ${TOKEN}</Message></Error></ErrorResponse>`
     await using sts = await serveLocally((_, response) => response.writeHead(status).end(error))
     const endpoint = `http://127.0.0.1:${sts.port}`
@@ -185,7 +191,7 @@ test('a direct connection is preferred, and the proxy is used if it fails or han
   await expect(dialEither(fails('direct'), fails('proxy'))).rejects.toThrow('proxy')
 })
 
-test('a server without continuation tokens is listed completely, and each object once', async () => {
+test('lists every object once on an S3 server without continuation tokens', async () => {
   const withMarkers: Quirk = ({ url = '' }, response) => {
     const marker = new URL(url, 'http://127.0.0.1').searchParams.get('marker') ?? ''
     const name = ['a', 'b', 'c'].find((each) => each > marker)

@@ -25,24 +25,24 @@ function run(mirror: TestMirror, ...args: string[]): Promise<CommandRun> {
   return runCommand([...args, ...adminOptions(mirror)])
 }
 
-describe('the start', () => {
+describe('replica startup', () => {
   test.each([
     {
-      what: 'a server that ignores conditions',
+      what: 'an S3 server that ignores conditional writes',
       options: { fault: () => 'unconditional' as const },
       says: 'conditional writes',
     },
-    { what: 'another key', options: { shared: { key: OTHER_KEY } }, says: 'was not signed with shared.key' },
+    { what: 'the wrong shared.key', options: { shared: { key: OTHER_KEY } }, says: 'was not signed with shared.key' },
     { what: 'a short key', options: { shared: { key: 'short' } }, says: 'at least 32 characters' },
     { what: 'a missing bucket', options: { shared: { bucket: 'missing' } }, says: 'correct shared.bucket' },
-    { what: 'a missing authority', options: { shared: { caFile: './none.pem' } }, says: 'shared.caFile' },
-  ])('is refused with $what', async ({ options, says }) => {
+    { what: 'a missing CA file', options: { shared: { caFile: './none.pem' } }, says: 'shared.caFile' },
+  ])('a replica fails to start with $what', async ({ options, says }) => {
     await using fleet = await openFleet()
     const folder = join((await fleet.start()).folder, 'second')
     await expect(fleet.start({ ...options, folder })).rejects.toThrow(says)
   })
 
-  test('succeeds during an outage, and the server is checked before the first record is written', async () => {
+  test('a replica starts during a bucket outage, and checks the S3 server before writing a record', async () => {
     await using fleet = await openFleet()
     const digest = await publishWidget(fleet.origin, '1.0.0')
     const replica = await fleet.start({ fault: () => 'reset' })
@@ -52,17 +52,17 @@ describe('the start', () => {
     expect(await download(replica, '1.0.0')).toBe(digest)
   })
 
-  test('trusts an https server by shared.caFile, also for large uploads', async () => {
+  test('a replica trusts an HTTPS S3 server through shared.caFile, even for large uploads', async () => {
     await using fleet = await openFleet()
     const { link, folder } = await fleet.start()
-    await using front = await startTlsFront({ prefix: '', target: link.endpoint })
-    const [endpoint, caFile] = [front.url.replace('localhost', '127.0.0.1'), join(folder, 's3-ca.pem')]
-    await writeFile(caFile, front.caPem)
+    await using proxy = await startTlsFront({ prefix: '', target: link.endpoint })
+    const [endpoint, caFile] = [proxy.url.replace('localhost', '127.0.0.1'), join(folder, 's3-ca.pem')]
+    await writeFile(caFile, proxy.caPem)
     await expect(fleet.start({ shared: { endpoint }, folder: join(folder, 'second') })).rejects.toThrow('shared.caFile')
     await cacheWidget(fleet, await fleet.start({ shared: { endpoint, caFile } }), '1.0.0', { archiveBytes: 3_000_000 })
   })
 
-  test('loads no code for buckets without `shared`, and logs no secret with it', async () => {
+  test('a single mirror loads no bucket code, and a replica logs no secrets', async () => {
     await using fleet = await openFleet()
     const hook = `import { registerHooks } from 'node:module'
       registerHooks({ load(url, context, next) {
@@ -88,7 +88,7 @@ describe('the start', () => {
   })
 })
 
-test('doctor names the permission that is missing, and leaves nothing behind', async () => {
+test('doctor names a missing S3 permission, and leaves no test objects in the bucket', async () => {
   await using fleet = await openFleet()
   const { link, folder } = await fleet.start({ config: { mode: 'sealed' } })
   const findBucket = async () =>
@@ -107,7 +107,7 @@ test('doctor names the permission that is missing, and leaves nothing behind', a
   }
 })
 
-test('after verify with two keys, the new key alone is enough', async () => {
+test('after verify runs with the old and new shared.key, the new key alone is enough', async () => {
   await using fleet = await openFleet()
   const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
   expect(await run(await fleet.start({ shared: { key: [OTHER_KEY, KEY] } }), 'verify')).toMatchObject({ code: 0 })
@@ -116,8 +116,8 @@ test('after verify with two keys, the new key alone is enough', async () => {
   )
 })
 
-test.each(['its folder and verify', 'export and import'])(
-  'the cache of a single mirror reaches a sealed fleet by %s',
+test.each(['reusing its data directory and running verify', 'export and import'])(
+  "a single mirror's cache can be migrated to a sealed fleet by %s",
   async (way) => {
     await using fleet = await openFleet()
     const config = { mode: 'sealed' }
@@ -145,20 +145,23 @@ test.each(['its folder and verify', 'export and import'])(
   },
 )
 
-test.runIf(terminalAvailable())('commands say that they see one replica, and purge what only others have', async () => {
-  await using fleet = await openFleet()
-  const [holder, empty] = [await fleet.start(), await fleet.start()]
-  await cacheWidget(fleet, holder, '1.0.0')
-  for (const args of [['list'], ['show', WIDGET]])
-    expect((await run(empty, ...args)).stderr).toContain('the bucket may have')
-  expect((await run(empty, 'stats')).stdout).toContain('not for the fleet')
-  expect(await run(empty, 'purge', WIDGET, '--yes')).toMatchObject({
-    code: 2,
-    stderr: expect.stringContaining('name the origin'),
-  })
-  await using terminal = runOnTerminal(['purge', `${HOST}/${WIDGET}`, ...adminOptions(empty)])
-  await terminal.waitFor(/from the bucket and all replicas\?/)
-  terminal.type('y\n')
-  expect(await terminal.exitCode).toBe(0)
-  await expect.poll(() => cachedAt(holder)).toEqual([])
-})
+test.runIf(terminalAvailable())(
+  'commands note that they show one replica, and purge removes items cached only at other replicas',
+  async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    for (const args of [['list'], ['show', WIDGET]])
+      expect((await run(empty, ...args)).stderr).toContain('the bucket may have')
+    expect((await run(empty, 'stats')).stdout).toContain('not for the fleet')
+    expect(await run(empty, 'purge', WIDGET, '--yes')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('name the origin'),
+    })
+    await using terminal = runOnTerminal(['purge', `${HOST}/${WIDGET}`, ...adminOptions(empty)])
+    await terminal.waitFor(/from the bucket and all replicas\?/)
+    terminal.type('y\n')
+    expect(await terminal.exitCode).toBe(0)
+    await expect.poll(() => cachedAt(holder)).toEqual([])
+  },
+)

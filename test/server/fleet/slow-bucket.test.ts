@@ -36,9 +36,9 @@ async function cacheFirstVersion(replica: TestMirror): Promise<void> {
 
 /** The versions in the lists of all three protocols; for a failure, its status. */
 async function lists(replica: TestMirror): Promise<unknown[]> {
-  const answers = [replica.index(WIDGET), replica.ask(`${REGISTRY}/versions`), askModuleVersions(replica, NET)]
-  return (await Promise.all(answers)).map((answer: Answer) =>
-    answer.status === 200 ? [...new Set(answer.body.toString().match(/\d\.0\.0/g))] : answer.status,
+  const responses = [replica.index(WIDGET), replica.ask(`${REGISTRY}/versions`), askModuleVersions(replica, NET)]
+  return (await Promise.all(responses)).map((response: Answer) =>
+    response.status === 200 ? [...new Set(response.body.toString().match(/\d\.0\.0/g))] : response.status,
   )
 }
 
@@ -46,7 +46,7 @@ async function platforms(replica: TestMirror): Promise<string[]> {
   return Object.keys((await replica.version(WIDGET, '1.0.0')).json().archives).sort()
 }
 
-/** Holds all requests for longer than an optional one may take. */
+/** Delays bucket reads for longer than the timeout of an optional read. */
 async function whileSlow<T>(replica: Replica, work: () => Promise<T>): Promise<T> {
   const pause = hold(replica, /^(LIST|GET) (releases|modules)/)
   const result = work()
@@ -60,7 +60,7 @@ describe('a slow or failing bucket', () => {
   test.for([
     { mode: 'sealed', config: SEALED },
     { mode: 'online, with an origin that has withdrawn everything', config: {} },
-  ])('shortens no list of a replica that is $mode', async ({ config }) => {
+  ])('version lists stay complete with a slow bucket, at a replica that is $mode', async ({ config }) => {
     await using fleet = await openFleet()
     const [holder, replica] = [await fleet.start(), await fleet.start({ config })]
     await addVersion(fleet, holder, '1.0.0')
@@ -71,7 +71,7 @@ describe('a slow or failing bucket', () => {
     expect(await whileSlow(replica, () => lists(replica))).toEqual([BOTH, BOTH, BOTH])
   })
 
-  test('hides no platform and no version that a sealed replica has not cached itself', async () => {
+  test("a sealed replica lists the fleet's versions and platforms while the bucket is slow or down", async () => {
     await using fleet = await openFilledFleet()
     const replica = await fleet.start({ config: SEALED, shared: { outageTimeout: '100ms' } })
     await cacheFirstVersion(replica)
@@ -95,7 +95,7 @@ describe('a slow or failing bucket', () => {
   test.for([
     { mode: 'sealed', config: SEALED },
     { mode: 'online, with an origin that has withdrawn everything', config: {} },
-  ])('is not "not found" at a new replica that is $mode', async ({ config }) => {
+  ])('a bucket outage causes 503 instead of 404 at a new replica that is $mode', async ({ config }) => {
     await using fleet = await openFilledFleet()
     const replica = await fleet.start({ config, shared: { outageTimeout: '100ms' }, fault: () => 503 })
     fleet.origin.fault({}, { status: 404 })

@@ -27,7 +27,7 @@ export function openStore(bucket: Bucket, blobs = new MemoryBlobStore()): Shared
 
 /** Records, blobs, leases and changes, without a mirror. */
 export function describeStore(openFleet: () => Promise<TestFleet>): void {
-  describe('the shared store', () => {
+  describe('FleetStore', () => {
     test('loses no update when three replicas change one record', async () => {
       await using fleet = await openFleet()
       const names = z.array(z.string())
@@ -68,19 +68,19 @@ export function describeStore(openFleet: () => Promise<TestFleet>): void {
       expect(performance.now() - startedAt).toBeGreaterThan(300)
     })
 
-    test('tells a replica each change once, and to check everything when it has missed some', async () => {
+    test('the change feed reports each change once, and requests a full resync after missed changes', async () => {
       await using fleet = await openFleet()
       const [{ changes: writer }, { changes: reader }] = [openStore(fleet.bucket), openStore(fleet.bucket)]
-      const told: string[] = []
+      const notifications: string[] = []
       reader.follow('pins', {
-        changed: async (name) => void told.push(name),
-        changedAll: async () => void told.push('all'),
+        changed: async (name) => void notifications.push(name),
+        changedAll: async () => void notifications.push('all'),
       })
       for (const names of [[], ['a', 'b'], [], ['c'], Array(1_001).fill('many')]) {
         await writer.announce('pins', names)
         await reader.poll()
       }
-      expect(told).toEqual(['all', 'a', 'b', 'c', 'all'])
+      expect(notifications).toEqual(['all', 'a', 'b', 'c', 'all'])
     })
   })
 }

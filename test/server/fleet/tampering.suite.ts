@@ -16,10 +16,10 @@ import { LINUX, NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.
 
 const INVALID = '503 BUCKET_RECORD_INVALID'
 
-/** What write access to the bucket is worth without the key. */
+/** Tests what someone can do who has write access to the bucket, but not the fleet's key. */
 export function describeTampering(openFleet: () => Promise<TestFleet>): void {
-  describe('without the key', () => {
-    test('altered and moved records are refused and reported until an operator replaces them', async () => {
+  describe("tampering with the bucket without the fleet's key", () => {
+    test('altered and moved bucket records are rejected and reported until an operator replaces them', async () => {
       await using fleet = await openFleet()
       const [first, second] = [await fleet.start(), await fleet.start()]
       const next = await publishWidget(fleet.origin, '2.0.0')
@@ -48,7 +48,7 @@ export function describeTampering(openFleet: () => Promise<TestFleet>): void {
       expect(await fetchModule(second, NET, '1.0.0')).toEqual(files)
     })
 
-    test('an older state is refused by a replica that knows the newer one, also after a restart', async () => {
+    test('a replica rejects a bucket record that was rolled back, even after a restart', async () => {
       await using fleet = await openFleet()
       const replica = await fleet.start()
       await cacheWidget(fleet, replica, '1.0.0')
@@ -61,7 +61,7 @@ export function describeTampering(openFleet: () => Promise<TestFleet>): void {
       expect(replica.logText).toContain('it is older than one that this replica has seen')
     })
 
-    test('the records of a fleet with another key start no job, purge nothing and unpin nothing', async () => {
+    test("records signed with another fleet's key cannot start jobs, purge items or remove pins", async () => {
       await using foreign = await openFleet()
       const stranger = await foreign.start({ shared: { key: 'x'.repeat(32) } })
       await cacheWidget(foreign, stranger, '1.0.0')
@@ -79,7 +79,7 @@ export function describeTampering(openFleet: () => Promise<TestFleet>): void {
       await fleet.bucket.delete('pins/base.json')
       const names = [releaseObject('1.0.0'), `jobs/${id}.json`, 'changes.json']
       for (const name of names) await fleet.overwrite(name, await foreign.read(name))
-      // After a start, it reads the record of each release that it is asked for.
+      // After a restart, the replica reads the record of each requested release.
       await replica.restart()
       await statedDigest(replica, '1.0.0')
       await expect.poll(() => replica.logLines.map(({ record }) => record)).toEqual(expect.arrayContaining(names))

@@ -10,7 +10,7 @@ async function listWanted(replica: TestMirror): Promise<string[]> {
   return (await askAdmin(replica, '/wanted')).text.match(/acme\/[^"]+/g) ?? []
 }
 
-test('each replica lists what all of them rejected, until any replica has cached it', async () => {
+test('the wanted list has the cache misses of all replicas, until any replica caches the item', async () => {
   await using fleet = await openFleet()
   const config = { mode: 'sealed', admin: { listen: { port: 0 } } }
   const [first, second] = [await fleet.start({ config }), await fleet.start({ config })]

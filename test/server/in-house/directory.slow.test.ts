@@ -49,8 +49,8 @@ async function doctor({ folder }: TestMirror): Promise<string> {
   return own.map(({ verdict, text, remedy }) => `${verdict}: ${text}. ${remedy}`).join('\n')
 }
 
-describe('files as people have them', () => {
-  test('providers are served, or named with the fix in the log and by doctor', async () => {
+describe('files copied by hand into an in-house directory', () => {
+  test('valid provider files are served, and the log and doctor report invalid files with a remedy', async () => {
     const root = await directoryWith()
     const directory = join(root, TOOL)
     const one = { platforms: [LINUX] }
@@ -112,7 +112,7 @@ describe('files as people have them', () => {
     expect(findings).toContain('read 5 provider and 0 module versions')
   })
 
-  test('modules are served, or named with the fix in the log and by doctor', async () => {
+  test('valid module files are served, and the log and doctor report invalid files with a remedy', async () => {
     const root = await directoryWith()
     const directory = await write(join(root, MODULES), {
       '1.0.0/main.tf': 'plain',
@@ -153,7 +153,7 @@ describe('files as people have them', () => {
   })
 })
 
-describe('an origin with keys', () => {
+describe('an in-house origin with publisher keys', () => {
   test('lists a version once it is signed, and rejects a wrong signature or digest', async () => {
     const [key, stranger] = await Promise.all([createOriginKey(), createOriginKey()])
     const root = await directoryWith()
@@ -181,8 +181,8 @@ describe('an origin with keys', () => {
   })
 })
 
-describe('an origin that the mirror signs for', () => {
-  test('keeps its key and signature across restarts, and the first copy of a version', async () => {
+describe('an in-house origin signed by the mirror', () => {
+  test('the signature survives a restart, and changed files do not replace a cached version', async () => {
     const root = await directoryWith()
     await write(join(root, TOOL), await release('1.0.0'))
     await write(join(root, MODULES), { '1.0.0.zip': zipOf({ 'main.tf': 'first' }) })
@@ -204,7 +204,7 @@ describe('an origin that the mirror signs for', () => {
     expect(await moduleFiles(mirror, '1.0.0')).toEqual({ 'main.tf': 'first' })
   })
 
-  test('is added by a reload, signs with signingKeyFile, and obeys policies', async () => {
+  test('an in-house origin added by a reload signs with signingKeyFile and obeys policies', async () => {
     const { privateKey } = await openpgp.generateKey({ userIDs: { name: 'Acme' }, format: 'object' })
     const keyId = privateKey.getKeyID().toHex().toUpperCase()
     const root = await directoryWith({ '.key': privateKey.armor(), '.public': privateKey.toPublic().armor() })
@@ -223,7 +223,7 @@ describe('an origin that the mirror signs for', () => {
     expect(text).toContain(keyId)
   })
 
-  test('exports to a mirror that has no directory', async () => {
+  test("in-house items can be exported to a mirror without the origin's directory", async () => {
     const root = await directoryWith()
     await write(join(root, TOOL), await release('1.0.0'))
     await write(join(root, MODULES), { '1.0.0.zip': zipOf({ 'main.tf': 'first' }) })
@@ -242,7 +242,7 @@ describe('an origin that the mirror signs for', () => {
   })
 })
 
-test('a module directory appears only when its copy has ended', async () => {
+test('a module directory is served only after copying into it has finished', async () => {
   const root = await directoryWith({ [`${MODULES}/1.0.0/main.tf`]: '' })
   let count = 0
   // This timer is due before the mirror's, however slow the machine is.
@@ -256,7 +256,7 @@ test('a module directory appears only when its copy has ended', async () => {
   expect(Object.keys(await moduleFiles(mirror, '1.0.0'))).toHaveLength(count + 1)
 })
 
-test('a zip whose middle is not copied yet does not become the first copy', async () => {
+test('a partly copied provider zip is rejected, and served once it is complete', async () => {
   const name = `terraform-provider-tool_1.0.0_${LINUX}.zip`
   const whole = zipOf({ 'terraform-provider-tool': 'program'.repeat(500) })
   const root = await directoryWith({ [`${TOOL}/${name}`]: Buffer.from(whole).fill(0, 1000, 2000) })
@@ -267,7 +267,7 @@ test('a zip whose middle is not copied yet does not become the first copy', asyn
   await expect.poll(async () => (await mirror.archive(TOOL, '1.0.0', LINUX)).body).toEqual(whole)
 })
 
-test('a directory that disappears is an outage, and what is cached stays', async () => {
+test('a missing in-house directory counts as an outage, and cached items are still served', async () => {
   const root = await directoryWith()
   await write(join(root, MODULES), { '1.0.0.zip': zipOf({ 'main.tf': 'first' }) })
   await using mirror = await serve(root, await trusting(await createOriginKey()))

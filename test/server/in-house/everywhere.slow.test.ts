@@ -39,8 +39,8 @@ async function listRows(mirror: TestMirror): Promise<Record<string, unknown>[]> 
   return [...(await list()), ...(await list('--modules'))]
 }
 
-/** Publishes two versions of a module and a provider, beside one that was copied, and looks for them everywhere. */
-async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, directory: string): Promise<void> {
+/** Publishes two module versions and a provider, copies in a third version, and checks listings, pages and exports. */
+async function expectListedAndExported(publisher: TestMirror, mirror: TestMirror, directory: string): Promise<void> {
   await write(directory, { [`${MODULES}/0.9.0.zip`]: zipOf({ 'main.tf': '# copied' }) })
   for (const version of ['1.0.0', '1.1.0'])
     await operate(publisher, 'publish', await directoryWith(FILES), NETWORK, version)
@@ -73,7 +73,7 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   expect(html).not.toContain(MARKUP)
   expect((await visit(mirror, `/browse/modules/${NETWORK}?version=1.0.0`)).text).toContain('cidr required')
   expect((await visit(mirror, `/browse/providers/${TOOL}`)).text).toMatch(/key \w+ .*linux_arm64 [0-9a-f]{64}/)
-  // Looking must not freeze files that someone may still correct.
+  // Listing and browsing must not freeze files that someone may still correct.
   expect((await askAdmin(mirror, '/modules')).json.items).toHaveLength(1)
 
   await write(directory, { [`${MODULES}/0.8.0.zip`]: zipOf({ 'notes.txt': 'not a module' }) })
@@ -103,10 +103,10 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
     .toMatch(/^0 exported 1 item/)
 }
 
-test('list, show, the catalog and export have what was published, copied or evicted', async () => {
+test('list, show, the catalog and export include in-house versions that are not cached', async () => {
   const directory = await directoryWith()
   await using mirror = await serve(directory, await trusting(key), { page })
-  await expectEverywhere(mirror, mirror, directory)
+  await expectListedAndExported(mirror, mirror, directory)
 
   await rm(directory, { recursive: true })
   await symlink(directory, directory)
@@ -116,7 +116,7 @@ test('list, show, the catalog and export have what was published, copied or evic
 }, 90_000)
 
 test.each([['purge', '--yes'], ['verify'], ['refresh'], ['show']])(
-  '%s accepts every row of list, and no other version',
+  '%s accepts uncached in-house versions, and fails for unknown versions',
   async (...command) => {
     const directory = await directoryWith({ [`${MODULES}/1.0.0.zip`]: zipOf(FILES) })
     await write(join(directory, TOOL), await release('1.0.0', { platforms: ['darwin_arm64'] }))
@@ -128,7 +128,7 @@ test.each([['purge', '--yes'], ['verify'], ['refresh'], ['show']])(
   },
 )
 
-test('list --json names a version that it cannot read, and continues a page that takes too long', async () => {
+test('list --json warns about an unreadable version, and splits a page that takes too long', async () => {
   const good = Object.fromEntries(['1.0.0', '1.1.0', '1.2.0'].map((name) => [`${MODULES}/${name}.zip`, zipOf(FILES)]))
   const directory = await directoryWith({ ...good, [`${MODULES}/0.8.0.zip`]: zipOf({ 'notes.txt': '' }) })
   let time = Date.now()
@@ -138,14 +138,14 @@ test('list --json names a version that it cannot read, and continues a page that
   expect((await listRows(mirror)).map(({ version }) => version)).toEqual(['1.0.0', '1.1.0', '1.2.0'])
 })
 
-describe('a fleet', () => {
+describe('in-house listings in a fleet', () => {
   const openFleet = useEngine('memory')
 
-  test('has it at another replica', async () => {
+  test('a replica lists and exports versions that were published at another replica', async () => {
     await using fleet = await openFleet()
     const filesystem = await directoryWith()
     const config = { mode: 'sealed', page, origins: { [HOST]: { filesystem, ...(await trusting(key)) } } }
-    await expectEverywhere(await fleet.start({ config }), await fleet.start({ config }), filesystem)
+    await expectListedAndExported(await fleet.start({ config }), await fleet.start({ config }), filesystem)
   }, 90_000)
 })
 

@@ -74,12 +74,11 @@ export function inHouse(filesystem: string, origin: object = {}, config: object 
   return { origin: NO_ORIGIN, config: { mode: 'sealed', origins: { [HOST]: { filesystem, ...origin } }, ...config } }
 }
 
-/** Starts such a mirror. */
 export function serve(...options: Parameters<typeof inHouse>): Promise<LocalMirror> {
   return startMirror(inHouse(...options))
 }
 
-/** The setting `keys` with this key. */
+/** Returns the origin setting `keys`, with the file's path. */
 export async function trusting({ asciiArmor }: OriginKey): Promise<{ keys: string }> {
   return { keys: join(await directoryWith({ 'release.asc': asciiArmor }), 'release.asc') }
 }

@@ -15,7 +15,7 @@ import {
   zipOf,
 } from './in-house-fixture.ts'
 
-test('publish names the policies that hide a version, and the exception that it suggests releases only that one', async () => {
+test('publish names the policies that hide a version, and suggests an exception for only that version', async () => {
   const root = await directoryWith()
   const policies = { slow: { modules: {}, minimumAge: '7d' }, other: { providers: {} } }
   const minimumAgeFor = { [`${HOST}/*/*/*`]: '3d' }

@@ -27,7 +27,7 @@ const daysAgo = (days: number) => new Date(Math.floor(Date.now() / 1_000) * 1_00
 const userIDs = { name: 'Acme' }
 
 /** A key that was created 100 days ago. */
-async function keyFor(days: number, more: object = {}) {
+async function createKeyValidFor(days: number, more: object = {}) {
   const options = { userIDs, date: daysAgo(100), keyExpirationTime: days * 86_400, ...more }
   return await openpgp.generateKey({ ...options, format: 'object' })
 }
@@ -53,8 +53,8 @@ async function reports(mirror: TestMirror) {
   }
 }
 
-test('a key that expires soon is reported, until a reload finds a renewed one', async () => {
-  const { privateKey } = await keyFor(110)
+test('a signing key that expires soon is reported until a reload finds a renewed key', async () => {
+  const { privateKey } = await createKeyValidFor(110)
   const root = await releases({ '.key': privateKey.armor() })
   const settings = { signingKeyFile: join(root, '.key') }
   await using mirror = await serve(root, settings)
@@ -74,7 +74,7 @@ test('a key that expires soon is reported, until a reload finds a renewed one', 
 })
 
 test('with an expired key, the mirror starts, serves earlier versions, and publishes only modules', async () => {
-  const root = await releases({ '.key': (await keyFor(90)).privateKey.armor() })
+  const root = await releases({ '.key': (await createKeyValidFor(90)).privateKey.armor() })
   await using mirror = await serve(root, { signingKeyFile: join(root, '.key') })
   expect((await download(mirror, '1.0.0')).status).toBe(200)
   expect((await download(mirror, '2.0.0')).json()).toMatchObject({
@@ -87,28 +87,31 @@ test('with an expired key, the mirror starts, serves earlier versions, and publi
   expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
 })
 
-test.each(['revoked', 'damaged', 'deleted'])('a key that is %s stops neither a reload nor a restart', async (fault) => {
-  const { privateKey } = await keyFor(0)
-  const root = await releases({ '.key': privateKey.armor() })
-  const settings = { signingKeyFile: join(root, '.key') }
-  await using mirror = await serve(root, settings)
-  const before = (await download(mirror, '1.0.0')).json()
-  await mirror.restart()
-  if (fault === 'deleted') await rm(settings.signingKeyFile)
-  else await write(root, { '.key': fault === 'damaged' ? 'x' : (await privateKey.revoke()).armor() })
-  for (const apply of [() => mirror.reload(inHouse(root, settings).config ?? {}), () => mirror.restart()]) {
-    await apply()
-    expect((await download(mirror, '1.0.0')).json()).toEqual(before)
-    expect((await download(mirror, '2.0.0')).json().code).toBe('ORIGIN_KEY_UNUSABLE')
-  }
-  expect(await reports(mirror)).toEqual({
-    doctor: [expect.objectContaining({ verdict: 'problem', text: expect.stringContaining('signingKeyFile') })],
-    console: expect.stringContaining('cannot serve new provider versions'),
-    metric: '0',
-  })
-})
+test.each(['revoked', 'damaged', 'deleted'])(
+  'a %s signing key prevents neither a reload nor a restart',
+  async (fault) => {
+    const { privateKey } = await createKeyValidFor(0)
+    const root = await releases({ '.key': privateKey.armor() })
+    const settings = { signingKeyFile: join(root, '.key') }
+    await using mirror = await serve(root, settings)
+    const before = (await download(mirror, '1.0.0')).json()
+    await mirror.restart()
+    if (fault === 'deleted') await rm(settings.signingKeyFile)
+    else await write(root, { '.key': fault === 'damaged' ? 'x' : (await privateKey.revoke()).armor() })
+    for (const apply of [() => mirror.reload(inHouse(root, settings).config ?? {}), () => mirror.restart()]) {
+      await apply()
+      expect((await download(mirror, '1.0.0')).json()).toEqual(before)
+      expect((await download(mirror, '2.0.0')).json().code).toBe('ORIGIN_KEY_UNUSABLE')
+    }
+    expect(await reports(mirror)).toEqual({
+      doctor: [expect.objectContaining({ verdict: 'problem', text: expect.stringContaining('signingKeyFile') })],
+      console: expect.stringContaining('cannot serve new provider versions'),
+      metric: '0',
+    })
+  },
+)
 
-test("a missing file of publishers' keys stops only the first start, and never lets a release pass unverified", async () => {
+test('a missing publisher key file fails only the first start, and no release is served unverified', async () => {
   const key = await createOriginKey()
   const root = await directoryWith()
   await write(join(root, TOOL), await release('1.0.0', { sums: key }))
@@ -122,7 +125,7 @@ test("a missing file of publishers' keys stops only the first start, and never l
 })
 
 test('a signature is backdated, for clients whose clock is behind', async () => {
-  const root = await releases({ '.key': (await keyFor(0)).privateKey.armor() })
+  const root = await releases({ '.key': (await createKeyValidFor(0)).privateKey.armor() })
   await using mirror = await serve(root, { signingKeyFile: join(root, '.key') })
   const link = (await download(mirror, '2.0.0')).json().shasums_signature_url
   const { body } = await mirror.ask(
@@ -131,10 +134,10 @@ test('a signature is backdated, for clients whose clock is behind', async () => 
   expect(await signedAt(body)).toBeLessThan(Date.now() - 3_000_000)
 })
 
-test('a renewed key signs earlier releases as of its renewal, so that the bytes stay the same', async () => {
+test('a renewed key dates signatures of earlier releases to its renewal, so they are reproducible', async () => {
   const date = daysAgo(5)
   const { privateKey } = await openpgp.reformatKey({
-    privateKey: (await keyFor(0)).privateKey,
+    privateKey: (await createKeyValidFor(0)).privateKey,
     userIDs,
     date,
     format: 'object',
@@ -142,13 +145,15 @@ test('a renewed key signs earlier releases as of its renewal, so that the bytes 
   expect(await signedAt((await signChecksums(new Map(), privateKey, Number(daysAgo(50)))).signature)).toBe(Number(date))
 })
 
-test('a key signs as long as any of its parts can', async () => {
-  const { privateKey } = await keyFor(200, { subkeys: [{ sign: true, keyExpirationTime: 86_400 }] })
+test('a signing key stays usable after a subkey expires, until its primary key does', async () => {
+  const { privateKey } = await createKeyValidFor(200, { subkeys: [{ sign: true, keyExpirationTime: 86_400 }] })
   expect(await signsUntil(privateKey)).toBe(Number(await privateKey.getExpirationTime()))
 })
 
-test('of several keys in a file, the first that has not expired signs', async () => {
-  const keys = [await keyFor(1), await keyFor(200), await keyFor(300)].map(({ privateKey }) => privateKey)
+test('the first unexpired key in a file with several keys is used for signing', async () => {
+  const keys = [await createKeyValidFor(1), await createKeyValidFor(200), await createKeyValidFor(300)].map(
+    ({ privateKey }) => privateKey,
+  )
   const exported = openpgp.armor(openpgp.enums.armor.privateKey, Buffer.concat(keys.map((key) => key.write())))
   const files = { exported, appended: keys.map((key) => key.armor()).join('') }
   const root = await directoryWith(files)

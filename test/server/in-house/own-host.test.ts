@@ -50,9 +50,9 @@ async function discover(at: TestMirror, headers: Record<string, string>): Promis
 }
 
 test.each([
-  ['its name', { host: HOST }, HOST],
-  ['its name in another spelling', { host: `${HOST.toUpperCase()}.:443` }, HOST],
-  ['its name with another port', { host: `${HOST}:8443` }, HOST],
+  ['the in-house hostname', { host: HOST }, HOST],
+  ['the in-house hostname in uppercase', { host: `${HOST.toUpperCase()}.:443` }, HOST],
+  ['the in-house hostname on another port', { host: `${HOST}:8443` }, HOST],
   ['X-Forwarded-Host', { 'x-forwarded-host': `${HOST}:8443, inner.example` }, HOST],
   ['Forwarded', { forwarded: `for=192.0.2.1;host="${HOST}"` }, HOST],
   ['a Host that a proxy replaced silently', { host: 'backend.internal:8443' }, HOST],
@@ -60,22 +60,25 @@ test.each([
   ['the name of another origin', { host: OTHER }, OTHER],
   ['another name of the mirror', {}, PUBLIC],
   ['another name of the mirror, behind a proxy', { host: 'backend', 'x-forwarded-host': 'mirror.example' }, PUBLIC],
-])('a request with %s gets the right origin, with and without discovery', async (_, headers, expected) => {
-  expect(await discover(mirror, headers)).toBe(expected)
-  for (const path of ['/v1/modules/acme/net/aws/versions', '/v1/providers/acme/widget/versions']) {
-    const body = (await mirror.ask(path, { headers })).body.toString()
-    expect([body.includes('0.1.0'), body.includes('1.1.0')]).toEqual([expected === HOST, expected === PUBLIC])
-  }
-})
+])(
+  'a request with %s is routed to the right origin, with and without service discovery',
+  async (_, headers, expected) => {
+    expect(await discover(mirror, headers)).toBe(expected)
+    for (const path of ['/v1/modules/acme/net/aws/versions', '/v1/providers/acme/widget/versions']) {
+      const body = (await mirror.ask(path, { headers })).body.toString()
+      expect([body.includes('0.1.0'), body.includes('1.1.0')]).toEqual([expected === HOST, expected === PUBLIC])
+    }
+  },
+)
 
-test('a private name that is not published is not found, although the public registry has it', async () => {
+test('a missing in-house address returns 404 instead of falling back to the public registry', async () => {
   for (const path of ['/v1/modules/blue/net/aws/versions', '/v1/providers/blue/widget/versions']) {
     expect((await mirror.ask(path)).status).toBe(200)
     expect((await mirror.ask(path, { headers: { host: HOST } })).status).toBe(404)
   }
 })
 
-test('a reload gives the name to an origin, also to one that a sealed mirror only imports', async () => {
+test("after a reload, requests for a newly configured origin's hostname are routed to that origin", async () => {
   const sealed = { mode: 'sealed', defaultOrigin: PUBLIC }
   await using own = await startMirror({ origin, config: sealed })
   expect(await discover(own, { host: HOST })).toBe(PUBLIC)
@@ -85,26 +88,29 @@ test('a reload gives the name to an origin, also to one that a sealed mirror onl
   expect(await discover(own, { host: HOST })).toBe(`${HOST}:8443`)
 })
 
-test.each(findClients())('$name installs the in-house items with only a token', async (client) => {
-  await mirror.reload({ ...config, auth: { tokens: { ci: tokenEntry('ci') } } })
-  // Stands in for DNS.
-  await using proxy = createServer().on('connect', ({ url }, socket) => {
-    if (url !== `${HOST}:443`) return void socket.destroy()
-    socket.write('HTTP/1.1 200 OK\r\n\r\n')
-    pipeline(socket, connect(Number(new URL(mirror.url).port), '127.0.0.1'), socket, () => undefined)
-  })
-  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
-  await using laptop = await Laptop.create(client)
-  await laptop.write({ 'ca.pem': mirror.caPem })
-  const cwd = await laptop.project({
-    'main.tf': `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\nmodule "net" {\n  source = "${HOST}/acme/net/aws"\n}\n`,
-  })
-  const env = {
-    https_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
-    SSL_CERT_FILE: join(laptop.home, 'ca.pem'),
-    TF_TOKEN_tf_acme_example: tokenOf('ci'),
-  }
-  expect(await finish(laptop.start([client.program, 'init'], { cwd, env }))).toMatchObject({ code: 0 })
-  expect(await readFile(join(cwd, '.terraform/modules/net/main.tf'), 'utf8')).toBe('# in-house')
-  expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).toContain('"0.1.0"')
-})
+test.each(findClients())(
+  '$name installs in-house providers and modules with only a token, and no CLI configuration',
+  async (client) => {
+    await mirror.reload({ ...config, auth: { tokens: { ci: tokenEntry('ci') } } })
+    // Stands in for DNS.
+    await using proxy = createServer().on('connect', ({ url }, socket) => {
+      if (url !== `${HOST}:443`) return void socket.destroy()
+      socket.write('HTTP/1.1 200 OK\r\n\r\n')
+      pipeline(socket, connect(Number(new URL(mirror.url).port), '127.0.0.1'), socket, () => undefined)
+    })
+    await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
+    await using laptop = await Laptop.create(client)
+    await laptop.write({ 'ca.pem': mirror.caPem })
+    const cwd = await laptop.project({
+      'main.tf': `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\nmodule "net" {\n  source = "${HOST}/acme/net/aws"\n}\n`,
+    })
+    const env = {
+      https_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+      SSL_CERT_FILE: join(laptop.home, 'ca.pem'),
+      TF_TOKEN_tf_acme_example: tokenOf('ci'),
+    }
+    expect(await finish(laptop.start([client.program, 'init'], { cwd, env }))).toMatchObject({ code: 0 })
+    expect(await readFile(join(cwd, '.terraform/modules/net/main.tf'), 'utf8')).toBe('# in-house')
+    expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).toContain('"0.1.0"')
+  },
+)

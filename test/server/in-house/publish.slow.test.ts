@@ -56,7 +56,7 @@ async function beginUpload(mirror: TestMirror, query: string) {
   return send({ ...target, method: 'POST', path: `/admin/api/v1/publish?${query}`, agent: false, headers })
 }
 
-/** Sends all uploads at once, and returns their statuses. */
+/** Sends all uploads concurrently, and returns their statuses. */
 async function uploadTogether(uploads: readonly (readonly [TestMirror, Files])[], query: string): Promise<number[]> {
   const sending = uploads.map(async ([mirror, files]) => {
     const request = await beginUpload(mirror, query)
@@ -68,7 +68,7 @@ async function uploadTogether(uploads: readonly (readonly [TestMirror, Files])[]
 
 const visibleIn = (root: string) => Array.fromAsync(glob('**/*.{zip,gz}', { cwd: root }))
 
-test('a version is listed at once, can be published again, and is never replaced', async () => {
+test('a published version is listed immediately, and can be republished only with the same files', async () => {
   const root = join(await directoryWith(), 'new')
   await using mirror = await serve(root, await trusting(key))
   await expect.poll(() => mirror.logText).toContain('create or mount it, or publish a first version')
@@ -98,7 +98,7 @@ test('a version is listed at once, can be published again, and is never replaced
   expect(await publish(mirror, module, NETWORK, '1.2.0')).toMatch(/^0 Published/)
 })
 
-test('nothing is published to a directory that has gone, or to its empty mount point', async () => {
+test("publishing fails if the origin's directory has disappeared or is an empty mount point", async () => {
   const root = await directoryWith()
   await using mirror = await serve(root)
   const publishNext = () => publish(mirror, { 'main.tf': '# next' }, NETWORK, '1.1.0')
@@ -112,7 +112,7 @@ test('nothing is published to a directory that has gone, or to its empty mount p
   expect(await publishNext()).toMatch(/^0 Published/)
 })
 
-test("a version that the origin's keys do not verify is not called published", async () => {
+test('republishing a version fails if the stored copy has no valid signature', async () => {
   const root = await directoryWith()
   await write(join(root, TOOL), await release('1.0.0', { sums: await createOriginKey() }))
   await write(join(root, TOOL), await release('2.0.0'))
@@ -122,7 +122,7 @@ test("a version that the origin's keys do not verify is not called published", a
   }
 })
 
-test('an upload that is not valid says why, and leaves nothing', async () => {
+test('an invalid upload is rejected with the reason, and leaves no files behind', async () => {
   const root = await directoryWith()
   await using mirror = await serve(root, await trusting(key))
   const good = await release('1.0.0', { sums: key })
@@ -169,7 +169,7 @@ test('an upload that is not valid says why, and leaves nothing', async () => {
   expect(await readdir(root)).toEqual([])
 })
 
-test('the API checks a release too, and says what it changes', async () => {
+test('the publish API rejects broken releases unless forced, and warns about changes to the files', async () => {
   await using mirror = await serve(await directoryWith())
   const post = async (files: Files, query: string) => {
     const [response] = await once((await beginUpload(mirror, query)).end(await tarOf(files)), 'response')
@@ -188,7 +188,7 @@ test('the API checks a release too, and says what it changes', async () => {
   expect(await publish(mirror, misnamed, TOOL, '--force')).toMatch(/^0 Published.*\nWarning: [^\n]*no client[^\n]*\n$/)
 })
 
-test('a directory keeps its paths, even if it has only one entry', async () => {
+test('a published module keeps its paths, even if all files are in one top-level directory', async () => {
   await using mirror = await serve(await directoryWith())
   const files = { 'aws/eks/main.tf': '# eks', 'aws/vpc/main.tf': '# vpc' }
   expect(await publish(mirror, files, NETWORK, '1.0.0')).toMatch(/^0 /)
@@ -209,7 +209,7 @@ test('a damaged zip is not published, however its SHA256SUMS spells the version'
   expect(await readdir(root)).toEqual([])
 })
 
-test('the role publish allows its addresses and nothing else', async () => {
+test('a token with the publish role can only publish, and only to its own addresses', async () => {
   const addresses = [`${HOST}/team/*/*`]
   const tokens = {
     ci: { sha256: hash('sha256', 'ci'), role: 'publish', addresses },
@@ -232,7 +232,7 @@ test('the role publish allows its addresses and nothing else', async () => {
   }
 })
 
-test('a token needs every address under which its module would be served', async () => {
+test('publishing a module requires permission for every origin that shares the directory', async () => {
   const origin = { filesystem: await directoryWith(), ...(await trusting(key)) }
   const tokenFor = (name: string, host: string) => ({
     [name]: { sha256: hash('sha256', name), role: 'publish', addresses: [`${host}/team/*`, `${host}/team/*/*`] },
@@ -247,7 +247,7 @@ test('a token needs every address under which its module would be served', async
   expect((await run(await release('1.0.0', { sums: key }), TOOL, 'one')).code).toBe(0)
 })
 
-test('a version that clients cannot tell from a published one is refused', async () => {
+test('rejects a version that constraints cannot distinguish from a published version', async () => {
   await using mirror = await serve(await directoryWith(), await trusting(key))
   expect(await publish(mirror, { 'main.tf': '# first' }, NETWORK, '1.2.0+b')).toMatch(/^0 /)
   for (const version of ['1.2.0', '1.2.0+a', '1.2.0.0']) {
@@ -258,7 +258,7 @@ test('a version that clients cannot tell from a published one is refused', async
   expect(await publish(mirror, await release('1.0.0+2', { sums: key }), TOOL)).toMatch(/^1 .* 1\.0\.0 already exists/)
 })
 
-test('publishing neither writes nor deletes through a link that leaves the directory', async () => {
+test("publishing neither writes nor deletes through a symlink that leaves the origin's directory", async () => {
   const [root, outside] = [await directoryWith({ 'pool/README': '' }), await directoryWith({ old: '' })]
   await utimes(join(outside, 'old'), 0, 0)
   await using mirror = await serve(root, await trusting(key))
@@ -275,15 +275,15 @@ test('publishing neither writes nor deletes through a link that leaves the direc
   expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
 })
 
-test('publishing does not use up archives.minFree', async () => {
+test('publishing fails if free disk space is far below archives.minFree', async () => {
   const root = await directoryWith()
   await using mirror = await serve(root, await trusting(key), { archives: { minFree: '1000TB' } })
   expect(await publish(mirror, { 'main.tf': '# network' }, NETWORK, '1.0.0')).toMatch(/^1 .*archives\.minFree/)
   expect(await visibleIn(root)).toEqual([])
 })
 
-describe('publishing is all or nothing', () => {
-  test('twice at once, also by two mirrors with one directory', async () => {
+describe('atomic publishing', () => {
+  test('only one of several conflicting uploads wins, even across two mirrors that share a directory', async () => {
     const root = await directoryWith()
     await using first = await serve(root, await trusting(key))
     await using second = await serve(root, await trusting(key))
@@ -307,16 +307,16 @@ describe('publishing is all or nothing', () => {
     expect(await uploadTogether(same, `address=${NETWORK}&version=2.0.0`)).toEqual([200, 200, 200])
   })
 
-  test('when the client or the mirror is killed', async () => {
+  test('killing the client or the mirror during a publish leaves no partial release', async () => {
     const root = await directoryWith()
     await using mirror = await spawnMirror(inHouse(root, await trusting(key)))
     const files = await release('1.0.0', { sums: key, program: randomBytes(8_000_000) })
     const tar = await tarOf(files)
     const staged = () => Array.fromAsync(glob('tmp/*/*.zip', { cwd: mirror.dataDir }))
-    const leaving = (await beginUpload(mirror, `address=${TOOL}`)).on('error', () => undefined)
-    leaving.write(tar.subarray(0, 10_000_000))
+    const abortedUpload = (await beginUpload(mirror, `address=${TOOL}`)).on('error', () => undefined)
+    abortedUpload.write(tar.subarray(0, 10_000_000))
     await expect.poll(staged).toHaveLength(2)
-    leaving.destroy()
+    abortedUpload.destroy()
     await expect.poll(staged).toEqual([])
     expect(await readdir(root)).toEqual([])
 
@@ -330,7 +330,7 @@ describe('publishing is all or nothing', () => {
     expect(await visibleIn(root)).toHaveLength(PLATFORMS.length)
   })
 
-  test('on a full disk', async ({ skip }) => {
+  test('publishing to a full disk fails without leaving partial files', async ({ skip }) => {
     await using disk = await mountSmallDisk('1m')
     if (disk === undefined) return skip()
     await using mirror = await serve(disk.path, await trusting(key))
@@ -343,13 +343,13 @@ describe('publishing is all or nothing', () => {
   })
 })
 
-describe('a fleet', () => {
+describe('publishing in a fleet', () => {
   const openFleet = useEngine('memory')
   const config = { mode: 'sealed', origins: { [HOST]: { filesystem: './none' } } }
   const keysAt = async (mirror: TestMirror, version: string) =>
     (await mirror.ask(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)).json().signing_keys
 
-  test('shares what is published and one signing key, and a purge deletes neither', async () => {
+  test('replicas share published versions and one signing key, and a purge deletes neither', async () => {
     await using fleet = await openFleet()
     const [first, second] = [await fleet.start({ config }), await fleet.start({ config })]
     const [a, b] = [await release('1.0.0', { program: 'a' }), await release('1.0.0', { program: 'b' })]
@@ -371,7 +371,7 @@ describe('a fleet', () => {
     await expect.poll(() => keysAt(rotated, '3.0.0')).toEqual(keys)
   })
 
-  test("publishes a version that is only in one replica's directory, if it has the same files", async () => {
+  test("a version in one replica's directory can be published to the fleet, but only with the same files", async () => {
     await using fleet = await openFleet()
     const filesystem = await directoryWith()
     await write(join(filesystem, TOOL), await release('1.0.0'))
@@ -382,7 +382,7 @@ describe('a fleet', () => {
     expect(await providerVersions(await fleet.start({ config }))).toEqual(['1.0.0'])
   })
 
-  test('lists a new version while the bucket is slow, and does not call anything unpublished while it is down', async () => {
+  test('a replica lists a newly published version while the bucket is slow, and returns 503 while it is down', async () => {
     await using fleet = await openFleet()
     let aheadMs = 0
     const [first, second] = [

@@ -13,7 +13,7 @@ import { directoryWith, HOST } from './in-house-fixture.ts'
 const load = async (config: object) =>
   await loadConfig({ set: [], cwd: await directoryWith({ 'config.yaml': stringify(config) }), env: {} })
 
-test('an in-house origin adds to the default registries, and to a list of registries', async () => {
+test('configuring an in-house origin keeps the default or configured registries', async () => {
   const inHouse = { [HOST]: { filesystem: '.' } }
   const { origins, defaultOrigin } = await load({ origins: inHouse })
   expect(origins).toEqual({ ...(await load({})).origins, [HOST]: expect.anything() })
@@ -37,18 +37,18 @@ test.each([
   [operator({ role: 'publish' }), 'needs a list of addresses'],
   [operator({ role: 'write', addresses: [`${HOST}/team/*`] }), 'no other role'],
   [operator({ role: 'publish', addresses: ['team/*'] }), 'expected providers such as'],
-])('%j is rejected', async (config, message) => {
+])('rejects the invalid configuration %j', async (config, message) => {
   await expect(load(config)).rejects.toThrow(message)
 })
 
-test('a token for publishing needs addresses, and its entry loads', async () => {
+test('`token --role publish` requires --address, and prints a valid configuration entry', async () => {
   expect((await runCommand(['token', 'ci', '--role', 'publish'])).code).toBe(2)
   const { stdout } = await runCommand(['token', 'ci', '--role', 'publish', '--address', `${HOST}/team/*`, '--json'])
   const { admin } = await load(operator(JSON.parse(stdout).entry))
   expect(admin).toMatchObject({ tokens: { ci: { role: 'publish', addresses: [`${HOST}/team/*`] } } })
 })
 
-test('publisher keys are read as gpg and shells write them', async () => {
+test('publisher key files may be armored, binary or CRLF, but not empty or UTF-16', async () => {
   const [first, second] = await Promise.all([createOriginKey(), createOriginKey()])
   const text = first.asciiArmor + second.asciiArmor
   const binary = await Promise.all([first, second].map(({ asciiArmor }) => openpgp.readKey({ armoredKey: asciiArmor })))
@@ -69,7 +69,7 @@ test('publisher keys are read as gpg and shells write them', async () => {
   await expect(readPublisherKeys(join(directory, 'utf16'), 'keys')).rejects.toThrow('save it as UTF-8')
 })
 
-test('the name of a package is read back, whatever its type and version', () => {
+test("parses the type, version and platform from any provider package's file name", () => {
   const type = fc.stringMatching(/^[a-z][a-z0-9_-]{0,20}$/)
   const version = fc.stringMatching(/^[1-9]\.[0-9]\.[0-9](-rc[1-9])?(\+b[0-9])?$/)
   const readsBack = fc.property(type, version, fc.constantFrom('', 'v'), (type, version, prefix) => {
@@ -82,11 +82,11 @@ test('the name of a package is read back, whatever its type and version', () => 
   fc.assert(readsBack, { seed: 1 })
 })
 
-test('no name of a release file is a path', () => {
+test('rejects release file names that contain path separators or NUL', () => {
   const name = 'terraform-provider-tool_1.0.0-rc1_linux_amd64.zip'
   for (let at = 0; at <= name.length; at++) {
-    for (const piece of ['/', '\\', '/../', '\0']) {
-      expect(parseReleaseFile(name.slice(0, at) + piece + name.slice(at))).toBeUndefined()
+    for (const inserted of ['/', '\\', '/../', '\0']) {
+      expect(parseReleaseFile(name.slice(0, at) + inserted + name.slice(at))).toBeUndefined()
     }
   }
 })

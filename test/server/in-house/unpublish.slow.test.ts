@@ -54,7 +54,7 @@ async function largeFilesIn(...directories: string[]): Promise<string[]> {
   return paths.filter((_, index) => (sizes[index] ?? 0) >= 300_000)
 }
 
-test('unpublish deletes every copy of a module, and its number cannot come back by accident', async () => {
+test('unpublish deletes every copy of a module, and reserves its version number until --forget', async () => {
   const root = await directoryWith({ [`${MODULES}/1.0.0/main.tf`]: '# good' })
   const tokens = {
     ci: { sha256: hash('sha256', 'ci'), role: 'publish', addresses: [NETWORK] },
@@ -105,7 +105,7 @@ test('unpublish deletes every copy of a module, and its number cannot come back 
   expect(await moduleFiles(mirror, '1.1.0')).toEqual({ 'main.tf': '# fixed' })
 }, 60_000)
 
-test('a provider goes from cached responses, and from another mirror with the same directory', async () => {
+test('an unpublished provider disappears from the cache, and from another mirror with the same directory', async () => {
   const root = await directoryWith()
   const leaked = await release('2.0.0', { sums: key, program: randomBytes(300_000), platforms: ['linux_amd64'] })
   await write(join(root, TOOL), await release('1.0.0', { sums: key }))
@@ -125,7 +125,7 @@ test('a provider goes from cached responses, and from another mirror with the sa
   await expect.poll(() => providerVersions(second), SOON).toEqual(['1.0.0'])
 }, 60_000)
 
-test('unpublish names the target of a link, and an archive that another version shares', async () => {
+test("unpublish reports remaining copies: a symlink's target, and an archive shared with another version", async () => {
   const archive = zipOf({ 'main.tf': '' })
   const root = await directoryWith({ '.pool/net.zip': archive, [`${MODULES}/1.0.1.zip`]: archive })
   await symlink(join(root, '.pool/net.zip'), join(root, MODULES, '1.0.0.zip'))
@@ -138,7 +138,7 @@ test('unpublish names the target of a link, and an archive that another version 
   expect(await moduleFiles(mirror, '1.0.1')).toEqual({ 'main.tf': '' })
 })
 
-test('a version in a read-only directory is no longer served, also after a restart', async ({ skip }) => {
+test('a version unpublished from a read-only directory is not served, even after a restart', async ({ skip }) => {
   await using disk = await mountSmallDisk()
   if (disk === undefined) return skip()
   await write(disk.path, { [`${MODULES}/1.0.0.zip`]: zipOf({ 'main.tf': '' }) })
@@ -150,7 +150,7 @@ test('a version in a read-only directory is no longer served, also after a resta
   expect(await moduleVersions(mirror)).toEqual([])
 })
 
-test('unpublish does not report success while the volume is not mounted, and the version stays away', async () => {
+test('unpublish fails while the volume is unmounted, but a cached version stays hidden after remounting', async () => {
   const root = join(await directoryWith(), 'volume')
   await using mirror = await serve(root, await trusting(key))
   for (const version of ['1.0.0', '1.1.0']) await publish(mirror, { 'main.tf': '# a' }, NETWORK, version)
@@ -166,13 +166,13 @@ test('unpublish does not report success while the volume is not mounted, and the
   await expect.poll(() => moduleVersions(mirror), SOON).toEqual(['1.1.0'])
 })
 
-describe('a fleet', () => {
+describe('unpublishing in a fleet', () => {
   const openFleet = useEngine('memory')
   const configWith = async (filesystem = './none') => ({
     config: { mode: 'sealed', origins: { [HOST]: { filesystem, ...(await trusting(key)) } } },
   })
 
-  test('keeps the file of a version that is published while one with the same bytes is unpublished', async () => {
+  test('unpublish does not lose the file of an identical version that is published concurrently', async () => {
     await using fleet = await openFleet()
     const [first, second] = [await fleet.start(await configWith()), await fleet.start(await configWith())]
     const files = { 'main.tf': '# same' }
@@ -188,7 +188,7 @@ describe('a fleet', () => {
     expect(await fleet.objects('published/files/')).toHaveLength(1)
   })
 
-  test('deletes the copies in the bucket, and at replicas that run or are down', async () => {
+  test('unpublish deletes the copies in the bucket and at all replicas, including stopped replicas', async () => {
     await using fleet = await openFleet()
     const ownDirectory = await directoryWith()
     const [first, second] = [await fleet.start(await configWith()), await fleet.start(await configWith())]
@@ -223,7 +223,7 @@ describe('a fleet', () => {
     expect(await publish(second, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 /)
     await expect.poll(() => moduleFiles(down, '1.0.0'), SOON).toEqual({ 'main.tf': '# fixed' })
 
-    // Once the number is free, only the records in the bucket can tell a replica to give up its pinned copies.
+    // Once the number is free, only the bucket's records can make a replica discard its pinned copies.
     await publish(first, await release('2.0.0', { sums: key, program: randomBytes(300_000) }), TOOL)
     await publish(first, leaky(), NETWORK, '2.0.0')
     await moduleFiles(down, '2.0.0')
@@ -235,7 +235,7 @@ describe('a fleet', () => {
     await expect.poll(() => largeFilesIn(down.dataDir), SOON).toEqual([])
   }, 90_000)
 
-  test('keeps the reservations that a single mirror left in the directory, until they are forgotten', async () => {
+  test('a fleet honors the tombstones that a single mirror left in the directory, until --forget', async () => {
     const root = await directoryWith()
     const copy = () => write(root, { [`${MODULES}/1.0.0.zip`]: zipOf({ 'main.tf': '# leak' }) })
     await copy()
@@ -251,7 +251,7 @@ describe('a fleet', () => {
     expect(await publish(replica, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 Published/)
   })
 
-  test('does not take a version from the bucket that an older replica has put there again', async () => {
+  test('an unpublished version is not served even if an older replica restores it to the bucket', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.start(await configWith())
     await publish(replica, { 'main.tf': '# leaky' }, NETWORK, '1.0.0')
@@ -276,7 +276,7 @@ describe('a fleet', () => {
     expect((await askAdmin(replica, '/export')).headers['terramirror-items']).toBe('0')
   }, 60_000)
 
-  test('deletes an old file that no version names, unless a record is invalid', async () => {
+  test('old unreferenced published files are deleted from the bucket, unless a record is invalid', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.start(await configWith())
     await publish(replica, { 'main.tf': '# other' }, NETWORK, '1.0.0')
@@ -294,7 +294,7 @@ describe('a fleet', () => {
     expect(await fleet.objects('published/files/')).toEqual(needed)
   })
 
-  test('finishes after kill -9, and keeps a file that another version needs', async () => {
+  test('unpublish resumes after kill -9, and keeps a file that another version needs', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.spawn(await configWith())
     const shared = { 'main.tf': '# shared' }

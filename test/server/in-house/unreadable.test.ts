@@ -20,7 +20,7 @@ import {
 /** With these capabilities, root reads every file. */
 const WITHOUT_OVERRIDE = ['setpriv', '--bounding-set=-dac_override,-dac_read_search', ...PROGRAM] as const
 
-test('a version that cannot be read fails, instead of giving way to an older one', async () => {
+test('an unreadable version stays listed and returns 502, so clients do not install an older version', async () => {
   const zip = zipOf({ 'main.tf': 'locals {}' })
   const modules = ['network/aws/1.0.0.zip', 'network/aws/1.1.0.zip', 'closed/aws/1.0.0.zip']
   const root = await directoryWith(Object.fromEntries(modules.map((name) => [`modules/team/${name}`, zip])))

@@ -5,7 +5,7 @@ import { freePort } from '../../fixtures/free-port.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
 
-test("a reload adds a new origin to the runner's configuration", async () => {
+test('a reload adds a new origin to the CLI configuration in clientConfigDir', async () => {
   await using origin = await startOrigin()
   const config = { clientConfigDir: './client', listen: { port: await freePort(), tls: 'off' } }
   await using mirror = await startMirror({ origin, config })
@@ -17,7 +17,7 @@ test("a reload adds a new origin to the runner's configuration", async () => {
 test.each([
   ['./client', 'auto', 'tls: off'],
   ['./config.yaml/client', 'off', 'clientConfigDir: cannot write to'],
-])('the mirror does not start if a runner could not use %s with tls: %s', async (clientConfigDir, tls, message) => {
+])('startup fails if clientConfigDir %s is unusable with tls: %s', async (clientConfigDir, tls, message) => {
   await using origin = await startOrigin()
   const config = { clientConfigDir, listen: { port: await freePort(), tls } }
   await expect(startMirror({ origin, config })).rejects.toThrow(message)

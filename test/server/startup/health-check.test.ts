@@ -11,7 +11,7 @@ const mirror = setupServer()
 
 beforeAll(() => {
   mirror.listen({ onUnhandledFrame: 'error' })
-  // Else `import { request } from 'node:http'` stays the real one.
+  // Otherwise `import { request } from 'node:http'` is not mocked.
   syncBuiltinESMExports()
 })
 afterEach(() => mirror.resetHandlers())
@@ -26,12 +26,12 @@ async function check(): Promise<string | undefined> {
   )
 }
 
-test('a mirror that answers on this machine is healthy, whatever address it listens on', async () => {
+test('the health check reaches a mirror that listens on 0.0.0.0 through loopback', async () => {
   mirror.use(http.get(HEALTH, () => HttpResponse.text('ok')))
   expect(await check()).toBeUndefined()
 })
 
-test('a mirror that answers with an error or not at all is not, and the reason names its port', async () => {
+test('the health check reports an error status or a failed connection, with the port', async () => {
   mirror.use(http.get(HEALTH, () => new HttpResponse(null, { status: 503 })))
   expect(await check()).toBe('127.0.0.1 port 1 returned status 503')
   mirror.use(http.get(HEALTH, () => HttpResponse.error()))

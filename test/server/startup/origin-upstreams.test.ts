@@ -17,18 +17,18 @@ import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { makeTempFolder } from '../store/temp-folder.ts'
 
 let stack: AsyncDisposableStack
-let folder: string
+let directory: string
 
 beforeEach(async () => {
   stack = new AsyncDisposableStack()
-  folder = stack.use(await makeTempFolder()).path
+  directory = stack.use(await makeTempFolder()).path
 })
 afterEach(() => stack.disposeAsync())
 
 async function configOf(settings: object): Promise<Config> {
-  const file = join(folder, 'config.yaml')
+  const file = join(directory, 'config.yaml')
   await writeFile(file, stringify(settings))
-  return loadConfig({ file, set: [], cwd: folder, env: {} })
+  return loadConfig({ file, set: [], cwd: directory, env: {} })
 }
 
 const observer: UpstreamObserver = {
@@ -64,7 +64,7 @@ function host(text: string): Hostname {
 
 async function startHosts(...hosts: string[]): Promise<{ origin: TestOrigin; caFile: string }> {
   const origin = stack.use(await startOrigin({ hosts }))
-  const caFile = join(folder, 'origin-ca.pem')
+  const caFile = join(directory, 'origin-ca.pem')
   await writeFile(caFile, origin.caPem)
   return { origin, caFile }
 }
@@ -74,8 +74,8 @@ function versions(upstreams: OriginUpstreams, provider: string) {
   return upstreams.for(address.hostname).versions(address, { signal: AbortSignal.timeout(30_000), hops: [] })
 }
 
-describe('the configuration of an origin', () => {
-  it('is its own entry, else that of the longest matching pattern, in any order', async () => {
+describe('findOriginConfig', () => {
+  it('an origin uses its exact configuration entry, or else the longest matching pattern', async () => {
     const { origins } = await configOf({
       origins: {
         '*.example': { token: 'short' },
@@ -93,28 +93,28 @@ describe('the configuration of an origin', () => {
     expect(findOriginConfig(origins, host('other.corp.example:8443'))).toBeUndefined()
   })
 
-  it('is not a property that every object has', async () => {
+  it('the hostname "constructor" does not match an inherited object property', async () => {
     const { origins } = await configOf({})
     expect(findOriginConfig(origins, host('constructor'))).toBeUndefined()
   })
 })
 
 describe('the upstream of an origin', () => {
-  it('is created once for each host', async () => {
+  it('each host gets its own upstream, which is reused', async () => {
     const upstreams = await create(await configOf({ origins: { '*.corp.example': {}, 'a.example': {} } }))
     const first = upstreams.for(host('x.corp.example'))
     expect(upstreams.for(host('x.corp.example'))).toBe(first)
     expect(upstreams.for(host('y.corp.example'))).not.toBe(first)
   })
 
-  it('is refused for a host that is not configured', async () => {
+  it('a host that is not configured is rejected with ORIGIN_NOT_ALLOWED', async () => {
     const upstreams = await create(await configOf({ origins: { 'a.example': {} } }))
     expect(() => upstreams.for(host('b.example'))).toThrow(
       expect.objectContaining({ code: 'ORIGIN_NOT_ALLOWED', fields: { hostname: 'b.example' } }),
     )
   })
 
-  it('uses the address, authority and token of its own entry', async () => {
+  it('each origin connects with the address, CA and token of its configuration entry', async () => {
     const { origin, caFile } = await startHosts('a.corp.example', 'b.corp.example')
     for (const hostname of origin.hosts) await origin.publish({ provider: `${hostname}/acme/widget`, version: '1.0.0' })
     const { address } = origin
@@ -133,7 +133,7 @@ describe('the upstream of an origin', () => {
     )
   })
 
-  it('trusts the common authority besides its own', async () => {
+  it('connections to an origin trust the CA in upstream.caFile', async () => {
     const { origin, caFile } = await startHosts('a.example')
     await origin.publish({ provider: 'a.example/acme/widget', version: '1.0.0' })
     const { address } = origin
@@ -166,7 +166,7 @@ describe('the health of an origin', () => {
     return { signal: AbortSignal.timeout(30_000), hops: [] }
   }
 
-  it('follows its answers: lists, failed releases, garbage and rate limits', async () => {
+  it("an origin's health reflects successes, server errors, invalid responses and rate limits", async () => {
     const { origin, states, upstreams, release } = await startWatched()
     const health = () => states.list([])[0]?.health
     expect(health()).toBe('unknown')
@@ -189,7 +189,7 @@ describe('the health of an origin', () => {
     expect(health()).toBe('backingOff')
   })
 
-  it('gets worse when an archive breaks off', async () => {
+  it('an origin is marked as failing when an archive download is cut off', async () => {
     const { origin, states, upstreams, release } = await startWatched()
     const published = await release()
     if (published?.kind !== 'published') throw new Error('it was not published')
@@ -203,7 +203,7 @@ describe('the health of an origin', () => {
     expect(states.list([])[0]?.health).toBe('failing')
   })
 
-  it('contains no query of any URL', async () => {
+  it("an origin's last error omits the URL's query string", async () => {
     const { states, upstreams } = await startWatched()
     const archiveUrl = 'https://a.example/nothing.zip?signature=secret'
     await failureOf(upstreams.for(host('a.example')).openArchive({ archiveUrl }, request()))
@@ -213,72 +213,78 @@ describe('the health of an origin', () => {
   })
 })
 
-describe('a caFile', () => {
-  const places = [
+describe('caFile settings', () => {
+  const cases = [
     { key: 'upstream.caFile', settings: (caFile: string) => ({ upstream: { caFile } }) },
     { key: 'origins["a.example"].caFile', settings: (caFile: string) => ({ origins: { 'a.example': { caFile } } }) },
     { key: 'hosts["b.example"].caFile', settings: (caFile: string) => ({ hosts: { 'b.example': { caFile } } }) },
   ]
 
-  it.each(places)('that cannot be read ends the start, by its key and name: $key', async ({ key, settings }) => {
-    const file = join(folder, 'missing.pem')
-    expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
-      ...{ code: 'CONFIGURATION', fields: { key } },
-      message: `${key}: ${file} cannot be read (ENOENT)`,
-    })
-  })
+  it.each(cases)(
+    'an unreadable $key fails startup, and the error names the setting and the file',
+    async ({ key, settings }) => {
+      const file = join(directory, 'missing.pem')
+      expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
+        ...{ code: 'CONFIGURATION', fields: { key } },
+        message: `${key}: ${file} cannot be read (ENOENT)`,
+      })
+    },
+  )
 
-  it.each(places)('without a certificate ends the start, by its key and name: $key', async ({ key, settings }) => {
-    const file = join(folder, 'key.pem')
-    await writeFile(file, '-----BEGIN PRIVATE KEY-----\n')
-    expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
-      ...{ code: 'CONFIGURATION', fields: { key } },
-      message: `${key}: ${file} contains no PEM certificate`,
-    })
-  })
+  it.each(cases)(
+    'a $key without a certificate fails startup, and the error names the setting and the file',
+    async ({ key, settings }) => {
+      const file = join(directory, 'key.pem')
+      await writeFile(file, '-----BEGIN PRIVATE KEY-----\n')
+      expect(await failureOf(create(await configOf(settings(file))))).toMatchObject({
+        ...{ code: 'CONFIGURATION', fields: { key } },
+        message: `${key}: ${file} contains no PEM certificate`,
+      })
+    },
+  )
 })
 
-describe('connections', () => {
-  it('are closed for the least recently used host if clients invent too many hosts below a pattern', async () => {
+describe('connections to origins', () => {
+  it("closes the least recently used host's connections when too many hosts match a wildcard origin", async () => {
     const { origin, caFile } = await startHosts('first.corp.example')
     origin.fault({ kind: 'discovery' }, { hang: true })
     const upstreams = await create(
       await configOf({ origins: { '*.corp.example': { address: origin.address, caFile } } }),
     )
     const first = upstreams.for(host('first.corp.example'))
-    const asking = failureOf(versions(upstreams, 'first.corp.example/acme/widget'))
+    const pending = failureOf(versions(upstreams, 'first.corp.example/acme/widget'))
     await origin.until(() => origin.inFlight === 1)
     for (let made = 0; made < 255; made++) upstreams.for(host(`made-up-${made}.corp.example`))
     expect(upstreams.for(host('first.corp.example'))).toBe(first)
     for (let made = 255; made < 511; made++) upstreams.for(host(`made-up-${made}.corp.example`))
-    // Not the time-out that would come otherwise.
-    expect(await asking).toMatchObject({ code: 'SHUTTING_DOWN' })
+    // Without the eviction, this would be a timeout.
+    expect(await pending).toMatchObject({ code: 'SHUTTING_DOWN' })
     await origin.until(() => origin.inFlight === 0)
     expect(upstreams.for(host('first.corp.example'))).not.toBe(first)
   })
 
-  it('stay open for hosts that the configuration names', async () => {
+  it('connections to explicitly configured hosts stay open when many hosts match a wildcard origin', async () => {
     const { origin, caFile } = await startHosts('a.corp.example')
     await origin.publish({ provider: 'a.corp.example/acme/widget', version: '1.0.0' })
     const settings = { address: origin.address, caFile }
     const upstreams = await create(await configOf({ origins: { '*.corp.example': {}, 'a.corp.example': settings } }))
     origin.fault({ kind: 'discovery' }, { delayMs: 1_000 })
-    const asking = versions(upstreams, 'a.corp.example/acme/widget')
+    const pending = versions(upstreams, 'a.corp.example/acme/widget')
     await origin.until(() => origin.inFlight === 1)
     for (let made = 0; made < 300; made++) upstreams.for(host(`made-up-${made}.corp.example`))
-    expect((await asking).versions.length).toBe(1)
+    expect((await pending).versions.length).toBe(1)
   })
 
-  it('are all closed at the end, even if they are in use', async () => {
+  it('shutdown closes all origin connections, even those in use', async () => {
     const { origin, caFile } = await startHosts('a.example', 'b.example')
     origin.fault({ kind: 'discovery' }, { hang: true })
     const { address } = origin
     const config = await configOf({ origins: { 'a.example': { address, caFile }, 'b.example': { address, caFile } } })
     const upstreams = await create(config)
-    const asking = ['a.example', 'b.example'].map((name) => failureOf(versions(upstreams, `${name}/acme/widget`)))
+    const pending = ['a.example', 'b.example'].map((name) => failureOf(versions(upstreams, `${name}/acme/widget`)))
     await origin.until(() => origin.inFlight === 2)
     await upstreams[Symbol.asyncDispose]()
-    for (const error of await Promise.all(asking)) expect(error).toMatchObject({ code: 'SHUTTING_DOWN' })
+    for (const error of await Promise.all(pending)) expect(error).toMatchObject({ code: 'SHUTTING_DOWN' })
     await origin.until(() => origin.inFlight === 0)
     await upstreams[Symbol.asyncDispose]()
   })

@@ -20,24 +20,27 @@ async function notice(set: string[], started: Partial<StartedServer> = {}): Prom
   return startNotice(config, { ...server, ...started })
 }
 
-describe('what is printed at the start', () => {
-  it.each(['bash', 'sh'])('works when pasted into %s, even if the folder has spaces and quotes', async (shell) => {
-    await using folder = await makeTempFolder()
-    const place = join(folder.path, `it's a "$HOME" folder`)
-    await mkdir(place)
-    const caBundleFile = join(place, 'ca-bundle.pem')
-    const text = await notice([], { caBundleFile })
-    const pasted = text.slice(text.indexOf('cat >'), text.indexOf('terraform init'))
-    const script = `${pasted}\nprintf '%s\\n%s\\n' "$TF_CLI_CONFIG_FILE" "$SSL_CERT_FILE"\n`
-    const { stdout, stderr } = spawnSync(shell, ['-eu'], { input: script, cwd: place, encoding: 'utf8' })
-    expect(stderr).toBe('')
-    expect(stdout.split('\n')).toEqual([join(place, 'terramirror.tfrc'), caBundleFile, ''])
-    expect(await readFile(join(place, 'terramirror.tfrc'), 'utf8')).toBe(
-      'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n}\n',
-    )
-  })
+describe('the startup notice', () => {
+  it.each(['bash', 'sh'])(
+    'the printed setup works when pasted into %s, even in a directory with spaces and quotes',
+    async (shell) => {
+      await using directory = await makeTempFolder()
+      const cwd = join(directory.path, `it's a "$HOME" folder`)
+      await mkdir(cwd)
+      const caBundleFile = join(cwd, 'ca-bundle.pem')
+      const text = await notice([], { caBundleFile })
+      const pasted = text.slice(text.indexOf('cat >'), text.indexOf('terraform init'))
+      const script = `${pasted}\nprintf '%s\\n%s\\n' "$TF_CLI_CONFIG_FILE" "$SSL_CERT_FILE"\n`
+      const { stdout, stderr } = spawnSync(shell, ['-eu'], { input: script, cwd, encoding: 'utf8' })
+      expect(stderr).toBe('')
+      expect(stdout.split('\n')).toEqual([join(cwd, 'terramirror.tfrc'), caBundleFile, ''])
+      expect(await readFile(join(cwd, 'terramirror.tfrc'), 'utf8')).toBe(
+        'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n}\n',
+      )
+    },
+  )
 
-  it('mentions authentication only where it is on, and has credentials where they are needed', async () => {
+  it('the notice mentions authentication only if enabled, and credentials only if required', async () => {
     expect(await notice([])).not.toMatch(/Authentication|credentials/)
     expect(await notice(['auth.anonymous=refuse'])).toMatch(
       /are denied.*replace YOUR_TOKEN.*credentials "localhost:8443"/s,
@@ -47,24 +50,24 @@ describe('what is printed at the start', () => {
     expect(open).not.toContain('credentials')
   })
 
-  it('recommends the network mirror, then exec, and host blocks last', async () => {
+  it('the notice recommends the network mirror first, then exec, and host blocks last', async () => {
     expect(await notice([])).toMatch(/network_mirror.*\nterramirror exec --mirror .*host blocks as a fallback/s)
   })
 
-  it('has the fingerprint that the setup page tells users to compare', async () => {
+  it("the notice includes the CA's SHA-256 fingerprint", async () => {
     expect(await notice([], { authorityPem: AUTHORITY_PEM })).toContain(
       new X509Certificate(AUTHORITY_PEM).fingerprint256,
     )
   })
 
-  it('names the origins that are served and the address', async () => {
+  it("the notice lists the served origins and the mirror's URL", async () => {
     const text = await notice([])
     expect(text).toContain('registry.terraform.io, registry.opentofu.org')
     expect(text).toContain('\nat https://localhost:8443/providers/\n')
     expect(text.endsWith('\n')).toBe(true)
   })
 
-  it('says where the admin API and its token are, unless it is off', async () => {
+  it("the notice shows the admin API's URL and where its token is, unless the API is off", async () => {
     const text = await notice(['stateDir=/state'])
     expect(text).toContain(
       'The admin API for operators is at https://localhost:8444/; its token is in /state/admin-token.',
@@ -74,45 +77,45 @@ describe('what is printed at the start', () => {
     expect(await notice(['admin=off'], { adminUrl: undefined })).not.toContain('admin')
   })
 
-  it('says that a sealed mirror serves only what is cached', async () => {
+  it('the notice mentions sealed mode only for a sealed mirror', async () => {
     expect(await notice(['mode=sealed'])).toContain('sealed')
     expect(await notice([])).not.toContain('sealed')
   })
 
-  it('says that a sealed mirror also serves its in-house origins', async () => {
+  it('the notice mentions that a sealed mirror also serves its in-house origins', async () => {
     const origins = 'origins={ tf.acme.example: { filesystem: ./in-house } }'
     expect(await notice(['mode=sealed', origins])).toContain('in-house')
     expect(await notice(['mode=sealed'])).not.toContain('in-house')
   })
 
-  it.each(['0.0.0.0', '::'])('asks for a public URL when listening on %s, unless there is one', async (host) => {
+  it.each(['0.0.0.0', '::'])('the notice recommends publicUrl when listening on %s without it', async (host) => {
     const set = [`listen.host=${host}`]
     expect(await notice(set)).toContain('set publicUrl')
     expect(await notice([...set, 'publicUrl=https://mirror.example.com/'])).not.toContain('publicUrl')
     expect(await notice([])).not.toContain('publicUrl')
   })
 
-  it('names the configuration file, or says that there is none', async () => {
+  it('the notice names the configuration file, or says that the defaults apply', async () => {
     const config = await loadConfig({ set: [], cwd: import.meta.dirname, env: {} })
     expect(startNotice(config, server, '/etc/config.yml')).toContain('Configuration: /etc/config.yml')
     expect(startNotice(config, server)).toContain('the defaults apply')
   })
 
-  it('mentions no authority of ours if the operator has a certificate', async () => {
+  it('the notice omits SSL_CERT_FILE if the operator provides a certificate', async () => {
     const text = await notice([], { caBundleFile: undefined, caFile: undefined })
     expect(text).not.toContain('SSL_CERT_FILE')
     expect(text).not.toContain('undefined')
     expect(text).toContain('network_mirror')
   })
 
-  it('prints no client configuration without TLS and without a public URL', async () => {
+  it('the notice has no client configuration if TLS is off and publicUrl is not set', async () => {
     const started = { url: 'http://localhost:8443/', caBundleFile: undefined, caFile: undefined }
     const text = await notice(['listen.tls=off'], started)
     expect(text).toContain('TLS is off')
     expect(text).not.toContain('network_mirror {')
   })
 
-  it('prints the public URL behind a proxy that ends TLS', async () => {
+  it('the notice uses publicUrl behind a proxy that terminates TLS', async () => {
     const publicUrl = 'https://mirror.example.com/behind/'
     const started = { url: publicUrl, caBundleFile: undefined, caFile: undefined }
     const text = await notice(['listen.tls=off', `publicUrl=${publicUrl}`], started)

@@ -27,28 +27,34 @@ test.each([
   { purpose: 'reading', despiteReaders: true, waits: false },
   { purpose: 'recording', despiteReaders: false, waits: true },
   { purpose: 'recording', despiteReaders: true, waits: true },
-] as const)('a deletion waits for the holds that it must respect: %o', async ({ purpose, despiteReaders, waits }) => {
-  await blobs.put(bytes)
-  const [first, second] = [await holds.hold(digest, purpose), await holds.hold(digest, purpose)]
-  expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(waits ? 0 : bytes.length)
-  await first[Symbol.asyncDispose]()
-  await first[Symbol.asyncDispose]()
-  expect(await exists()).toBe(waits)
-  await second[Symbol.asyncDispose]()
-  expect(await exists()).toBe(false)
-})
-
-test.each([true, false])('a new blob outlives its hold only with a record (%s)', async (isRecorded) => {
-  {
-    await using _hold = await holds.hold(digest, 'recording')
+] as const)(
+  'deleting a blob waits for its writers, and for its readers unless despiteReaders is set: %o',
+  async ({ purpose, despiteReaders, waits }) => {
     await blobs.put(bytes)
-    isReferenced = isRecorded
-  }
-  expect(await exists()).toBe(isRecorded)
-})
+    const [first, second] = [await holds.hold(digest, purpose), await holds.hold(digest, purpose)]
+    expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(waits ? 0 : bytes.length)
+    await first[Symbol.asyncDispose]()
+    await first[Symbol.asyncDispose]()
+    expect(await exists()).toBe(waits)
+    await second[Symbol.asyncDispose]()
+    expect(await exists()).toBe(false)
+  },
+)
+
+test.each([true, false])(
+  'a new blob survives its release only if a record references it (referenced: %s)',
+  async (isRecorded) => {
+    {
+      await using _hold = await holds.hold(digest, 'recording')
+      await blobs.put(bytes)
+      isReferenced = isRecorded
+    }
+    expect(await exists()).toBe(isRecorded)
+  },
+)
 
 test.each(['reading', 'recording'] as const)(
-  '%s does not delete an older blob that the inventory lacks',
+  'releasing a %s hold does not delete an unreferenced blob that existed before',
   async (purpose) => {
     await blobs.put(bytes)
     await (await holds.hold(digest, purpose))[Symbol.asyncDispose]()
@@ -56,7 +62,7 @@ test.each(['reading', 'recording'] as const)(
   },
 )
 
-test('a hold waits for a running deletion, including that of the record', async () => {
+test('acquiring a hold on a blob waits for a running deletion of the blob and its record', async () => {
   await blobs.put(bytes)
   const record = Promise.withResolvers<void>()
   void holds.deleteIfUnused(digest, { deleteRecord: () => record.promise })
@@ -66,7 +72,7 @@ test('a hold waits for a running deletion, including that of the record', async 
   expect(await found).toBe(false)
 })
 
-test('clients that waited for a download can open it before eviction learns that it is free', async () => {
+test('eviction is notified of a released blob one tick later, so waiting clients can open it first', async () => {
   await (await holds.hold(digest, 'recording'))[Symbol.asyncDispose]()
   expect(onReleased).not.toHaveBeenCalled()
   await settle()

@@ -4,15 +4,15 @@ import { createLog } from '../../../src/base/log.ts'
 import { BucketWaits } from '../../../src/server/store/bucket/bucket-waits.ts'
 import { FleetKeys } from '../../../src/server/store/bucket/fleet-keys.ts'
 
-test('a signed record is valid only unchanged, under its name, and with its key', () => {
+test('a signed bucket record fails verification if it is altered, renamed or checked with another key', () => {
   const keys = new FleetKeys(['first'])
   const property = fc.property(
     fc.string({ unit: 'binary' }),
     fc.nat(),
     fc.string({ maxLength: 2 }),
-    (content, place, inserted) => {
+    (content, position, inserted) => {
       const text = keys.sign('a.json', { generation: 7, content })
-      const altered = text.slice(0, place % text.length) + inserted + text.slice((place % text.length) + 1)
+      const altered = text.slice(0, position % text.length) + inserted + text.slice((position % text.length) + 1)
       expect(new FleetKeys(['second', 'first']).verify('a.json', text)).toEqual({ generation: 7, content })
       expect(keys.verify('a.json', altered) !== undefined).toBe(altered === text)
       expect(keys.verify('b.json', text) ?? new FleetKeys(['second']).verify('a.json', text)).toBeUndefined()
@@ -21,7 +21,7 @@ test('a signed record is valid only unchanged, under its name, and with its key'
   fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('after one document has waited for a silent bucket, the next ones do not ask it', async () => {
+test('after one optional bucket read times out, the next optional reads skip the bucket', async () => {
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
   const bucket = { name: 'b', silentForMs: () => 0 }
   const waits = new BucketWaits({ bucket, outageTimeoutMs: 1, shutdown: new AbortController().signal, log })
@@ -31,17 +31,17 @@ test('after one document has waited for a silent bucket, the next ones do not as
   expect(await waits.patiently(async () => 'asked')).toBe('asked')
 })
 
-test('work that is queued behind a silent bucket fails at the outage timeout, and its late lease is given back', async () => {
+test('work waiting on an unresponsive bucket fails at the outage timeout, and its late result is disposed of', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
-  let silentSince = Number.POSITIVE_INFINITY
-  const bucket = { name: 'b', silentForMs: () => Math.max(0, performance.now() - silentSince) }
+  let unresponsiveSince = Number.POSITIVE_INFINITY
+  const bucket = { name: 'b', silentForMs: () => Math.max(0, performance.now() - unresponsiveSince) }
   const waits = new BucketWaits({ bucket, outageTimeoutMs: 5_000, shutdown: new AbortController().signal, log })
   const [work, failed, dispose] = [Promise.withResolvers<Disposable>(), vi.fn(), vi.fn()]
   waits.patiently(() => work.promise).catch(failed)
   await vi.advanceTimersByTimeAsync(61_000)
-  silentSince = performance.now()
+  unresponsiveSince = performance.now()
   await vi.advanceTimersByTimeAsync(4_999)
   expect(failed).not.toHaveBeenCalled()
   await vi.advanceTimersByTimeAsync(2)

@@ -9,20 +9,20 @@ import { DurableDirectories } from '../../../src/server/store/disk/durable-direc
 import { makeTempFolder } from './temp-folder.ts'
 
 const RECHECK_MS = 1000
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof makeTempFolder>>
 let inner: DiskBlobStore
 let store: CheckedBlobStore
 let nowMs: number
 let damaged: string[]
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
-  inner = new DiskBlobStore(new DurableDirectories(folder.path))
+  directory = await makeTempFolder()
+  inner = new DiskBlobStore(new DurableDirectories(directory.path))
   nowMs = 0
   damaged = []
   store = checked(inner)
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => directory[Symbol.asyncDispose]())
 
 function checked(blobs: BlobStore): CheckedBlobStore {
   return new CheckedBlobStore(blobs, {
@@ -32,10 +32,10 @@ function checked(blobs: BlobStore): CheckedBlobStore {
   })
 }
 
-const pathOf = (digest: string): string => join(folder.path, 'blobs', 'sha256', digest.slice(0, 2), digest)
-const asideOf = (digest: string): string => join(folder.path, 'quarantine', digest)
+const pathOf = (digest: string): string => join(directory.path, 'blobs', 'sha256', digest.slice(0, 2), digest)
+const quarantinePath = (digest: string): string => join(directory.path, 'quarantine', digest)
 
-/** Flips one bit in the middle; size and time stay. */
+/** Flips one bit in the middle, and keeps the size and mtime. */
 async function flipBit(digest: string): Promise<void> {
   const path = pathOf(digest)
   const before = await stat(path)
@@ -48,7 +48,7 @@ async function flipBit(digest: string): Promise<void> {
   await utimes(path, before.atimeMs / 1000, before.mtimeMs / 1000)
 }
 
-async function isHeld(blobs: BlobStore, digest: string): Promise<boolean> {
+async function canOpen(blobs: BlobStore, digest: string): Promise<boolean> {
   await using blob = await blobs.open(digest)
   return blob !== undefined
 }
@@ -74,36 +74,36 @@ class CountingStore extends DiskBlobStore {
   }
 }
 
-test('a flipped bit is found at first use after start', async () => {
+test('a flipped bit in a blob is detected on first use after startup', async () => {
   const { digest } = await store.put(randomBytes(3_000_000))
   await flipBit(digest)
-  expect(await isHeld(checked(inner), digest)).toBe(false)
+  expect(await canOpen(checked(inner), digest)).toBe(false)
   expect(damaged).toEqual([digest])
-  await access(asideOf(digest))
+  await access(quarantinePath(digest))
   expect(await inner.stat(digest)).toBeUndefined()
 })
 
-test('a flipped bit that leaves size and time unchanged is found when the last check is too old', async () => {
+test("corruption that keeps a blob's size and mtime is detected after the recheck interval", async () => {
   const { digest } = await store.put(randomBytes(5000))
   // utimes cannot keep nanoseconds: settle the fingerprint before the damage.
   await utimes(pathOf(digest), 1000, 1000)
-  expect(await isHeld(store, digest)).toBe(true)
+  expect(await canOpen(store, digest)).toBe(true)
   await flipBit(digest)
   nowMs = RECHECK_MS - 1
-  expect(await isHeld(store, digest)).toBe(true)
+  expect(await canOpen(store, digest)).toBe(true)
   nowMs = RECHECK_MS
-  expect(await isHeld(store, digest)).toBe(false)
+  expect(await canOpen(store, digest)).toBe(false)
   expect(damaged).toEqual([digest])
 })
 
-test('a blob whose file has changed is checked at once', async () => {
+test('a blob whose file has changed is verified again on its next use', async () => {
   const bytes = randomBytes(5000)
   const { digest } = await store.put(bytes)
   await chmod(pathOf(digest), 0o644)
   await writeFile(pathOf(digest), randomBytes(5000))
-  expect(await isHeld(store, digest)).toBe(false)
+  expect(await canOpen(store, digest)).toBe(false)
   await store.put(bytes)
-  expect(await isHeld(store, digest)).toBe(true)
+  expect(await canOpen(store, digest)).toBe(true)
 })
 
 test.each([0, 10])(
@@ -114,8 +114,8 @@ test.each([0, 10])(
     await chmod(pathOf(digest), 0o644)
     await truncate(pathOf(digest), size)
     expect(await store.stat(digest)).toBeUndefined()
-    expect(await isHeld(store, digest)).toBe(false)
-    expect((await stat(asideOf(digest))).size).toBe(size)
+    expect(await canOpen(store, digest)).toBe(false)
+    expect((await stat(quarantinePath(digest))).size).toBe(size)
     await store.put(bytes)
     expect(await store.read(digest)).toEqual(bytes)
     expect(damaged).toEqual([digest])
@@ -125,7 +125,7 @@ test.each([0, 10])(
 test('a deleted blob is missing, not damaged', async () => {
   const { digest } = await store.put(randomBytes(5000))
   await rm(pathOf(digest))
-  expect(await isHeld(store, digest)).toBe(false)
+  expect(await canOpen(store, digest)).toBe(false)
   expect(await store.read(digest)).toBeUndefined()
   expect(await store.localFile(digest)).toBeUndefined()
   expect(damaged).toEqual([])
@@ -134,7 +134,7 @@ test('a deleted blob is missing, not damaged', async () => {
 test('an empty blob is valid', async () => {
   const { digest } = await store.put(Buffer.alloc(0))
   expect(await checked(inner).stat(digest)).toMatchObject({ size: 0 })
-  expect(await isHeld(checked(inner), digest)).toBe(true)
+  expect(await canOpen(checked(inner), digest)).toBe(true)
 })
 
 test('read and localFile never return damaged bytes', async () => {
@@ -147,32 +147,32 @@ test('read and localFile never return damaged bytes', async () => {
   expect(damaged).toEqual([first.digest, second.digest])
 })
 
-test('a damaged copy does not count as checked because the same bytes were stored again', async () => {
+test('storing the same content again does not mark an existing damaged blob as verified', async () => {
   const bytes = randomBytes(5000)
   const { digest } = await inner.put(bytes)
   await flipBit(digest)
   const fresh = checked(inner)
   await fresh.put(bytes)
-  expect(await isHeld(fresh, digest)).toBe(false)
+  expect(await canOpen(fresh, digest)).toBe(false)
   await using incoming = await fresh.create()
   await incoming.append(bytes)
   await incoming.commit()
   expect(await fresh.read(digest)).toEqual(bytes)
 })
 
-test('a new blob is not hashed again, and one check serves all readers', async () => {
-  const counting = new CountingStore(new DurableDirectories(folder.path))
+test('a new blob is not hashed again, and concurrent readers share one verification', async () => {
+  const counting = new CountingStore(new DurableDirectories(directory.path))
   const fresh = checked(counting)
   const { digest } = await fresh.put(randomBytes(3_000_000))
-  await isHeld(fresh, digest)
+  await canOpen(fresh, digest)
   expect(counting.opened).toBe(1)
   const later = checked(counting)
-  await Promise.all(Array.from({ length: 10 }, () => isHeld(later, digest)))
+  await Promise.all(Array.from({ length: 10 }, () => canOpen(later, digest)))
   expect(counting.opened).toBe(1 + 1 + 10)
 })
 
-test('at most two checks run in parallel', async () => {
-  const counting = new CountingStore(new DurableDirectories(folder.path))
+test('at most two blobs are verified concurrently', async () => {
+  const counting = new CountingStore(new DurableDirectories(directory.path))
   const stats = await Promise.all(Array.from({ length: 6 }, () => inner.put(randomBytes(2_000_000))))
   const fresh = checked(counting)
   const files = await Promise.all(stats.map(({ digest }) => fresh.localFile(digest)))
@@ -181,15 +181,15 @@ test('at most two checks run in parallel', async () => {
   expect(counting.peak).toBe(2)
 })
 
-test('an intact copy that replaces a damaged one during its check stays', async () => {
+test('a blob that is repaired during its verification is not quarantined', async () => {
   const bytes = randomBytes(2_000_000)
   const { digest } = await inner.put(bytes)
   await chmod(pathOf(digest), 0o644)
   await truncate(pathOf(digest), 1_500_000)
   let replaced = false
   class ReplacingStore extends DiskBlobStore {
-    override async open(wanted: string): Promise<OpenBlob | undefined> {
-      const blob = await super.open(wanted)
+    override async open(requested: string): Promise<OpenBlob | undefined> {
+      const blob = await super.open(requested)
       if (!replaced) {
         replaced = true
         await inner.put(bytes)
@@ -197,23 +197,23 @@ test('an intact copy that replaces a damaged one during its check stays', async 
       return blob
     }
   }
-  const fresh = checked(new ReplacingStore(new DurableDirectories(folder.path)))
-  expect(await isHeld(fresh, digest)).toBe(true)
+  const fresh = checked(new ReplacingStore(new DurableDirectories(directory.path)))
+  expect(await canOpen(fresh, digest)).toBe(true)
   expect(damaged).toEqual([])
 })
 
-test('an I/O error is thrown, and the blob stays', async () => {
+test('an I/O error during verification is thrown, and does not quarantine the blob', async () => {
   const { digest } = await inner.put(randomBytes(5000))
   class FailingStore extends DiskBlobStore {
-    override async open(wanted: string): Promise<OpenBlob | undefined> {
-      const blob = await super.open(wanted)
+    override async open(requested: string): Promise<OpenBlob | undefined> {
+      const blob = await super.open(requested)
       // Reading a closed descriptor is the nearest thing to a broken disk.
       await blob?.[Symbol.asyncDispose]()
       return blob
     }
   }
-  const failing = checked(new FailingStore(new DurableDirectories(folder.path)))
+  const failing = checked(new FailingStore(new DurableDirectories(directory.path)))
   await expect(failing.open(digest)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
-  expect(await isHeld(store, digest)).toBe(true)
+  expect(await canOpen(store, digest)).toBe(true)
   expect(damaged).toEqual([])
 })

@@ -26,51 +26,54 @@ const checking = {
   onDamaged: (digest: string) => expect.fail(`${digest} is not damaged`),
 }
 
-async function diskFolders(): Promise<AsyncDisposable & { folders: DurableDirectories }> {
-  const folder = await makeTempFolder()
-  return { folders: new DurableDirectories(folder.path), [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose]() }
+async function createDiskDirectories(): Promise<AsyncDisposable & { directories: DurableDirectories }> {
+  const directory = await makeTempFolder()
+  return {
+    directories: new DurableDirectories(directory.path),
+    [Symbol.asyncDispose]: () => directory[Symbol.asyncDispose](),
+  }
 }
 
 blobStoreSuite('MemoryBlobStore', async () => ({ ...nothing, store: new MemoryBlobStore() }))
 blobStoreSuite('DiskBlobStore', async () => {
-  const disk = await diskFolders()
-  return { ...disk, store: new DiskBlobStore(disk.folders) }
+  const disk = await createDiskDirectories()
+  return { ...disk, store: new DiskBlobStore(disk.directories) }
 })
-blobStoreSuite('CheckedBlobStore over DiskBlobStore', async () => {
-  const disk = await diskFolders()
-  return { ...disk, store: new CheckedBlobStore(new DiskBlobStore(disk.folders), checking) }
+blobStoreSuite('VerifyingBlobStore over DiskBlobStore', async () => {
+  const disk = await createDiskDirectories()
+  return { ...disk, store: new CheckedBlobStore(new DiskBlobStore(disk.directories), checking) }
 })
 
-blobStoreSuite('HoldingBlobStore over MemoryBlobStore', async () => ({
+blobStoreSuite('EvictionSafeBlobStore over MemoryBlobStore', async () => ({
   ...nothing,
   store: withHolds(new MemoryBlobStore()),
 }))
 
 recordStoreSuite('MemoryRecordStore', async () => ({ ...nothing, store: new MemoryRecordStore() }))
 recordStoreSuite('DiskRecordStore', async () => {
-  const disk = await diskFolders()
-  return { ...disk, store: new DiskRecordStore(disk.folders, silentLog()) }
+  const disk = await createDiskDirectories()
+  return { ...disk, store: new DiskRecordStore(disk.directories, silentLog()) }
 })
 
 stateStoreSuite('MemoryStateStore', async () => ({ ...nothing, store: new MemoryStateStore() }))
-stateStoreSuite('StateFolder', async () => {
-  const folder = await makeTempFolder()
-  const state = await openStateDirectory({ stateDir: folder.path, log: silentLog() })
+stateStoreSuite('the state directory', async () => {
+  const directory = await makeTempFolder()
+  const state = await openStateDirectory({ stateDir: directory.path, log: silentLog() })
   const dispose = async (): Promise<void> => {
     await state[Symbol.asyncDispose]()
-    await folder[Symbol.asyncDispose]()
+    await directory[Symbol.asyncDispose]()
   }
   return { store: state, [Symbol.asyncDispose]: dispose }
 })
 
 metadataCacheSuite('MemoryMetadataCache', async () => ({ ...nothing, cache: new MemoryMetadataCache() }))
 metadataCacheSuite('KeyvMetadataCache over files', async () => {
-  const disk = await diskFolders()
-  return { ...disk, cache: new KeyvMetadataCache({ store: new MetadataFiles(disk.folders), log: silentLog() }) }
+  const disk = await createDiskDirectories()
+  return { ...disk, cache: new KeyvMetadataCache({ store: new MetadataFiles(disk.directories), log: silentLog() }) }
 })
 metadataCacheSuite('KeyvMetadataCache without memory', async () => {
-  const disk = await diskFolders()
-  const store = new MetadataFiles(disk.folders)
+  const disk = await createDiskDirectories()
+  const store = new MetadataFiles(disk.directories)
   return { ...disk, cache: new KeyvMetadataCache({ store, log: silentLog(), maxCharacters: 1 }) }
 })
 

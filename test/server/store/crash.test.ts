@@ -8,44 +8,44 @@ import { type DataDirectory, openDataDirectory } from '../../../src/server/store
 import { startChild } from './child-process.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
-async function assertWhole(folder: DataDirectory): Promise<number> {
+async function assertIntact(directory: DataDirectory): Promise<number> {
   let blobs = 0
-  for await (const { digest, size } of folder.blobs.list()) {
-    const bytes = await readFile(join(folder.dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest))
+  for await (const { digest, size } of directory.blobs.list()) {
+    const bytes = await readFile(join(directory.dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest))
     expect(bytes.length).toBe(size)
     expect(createHash('sha256').update(bytes).digest('hex')).toBe(digest)
     blobs += 1
   }
-  for (const name of await folder.records.children(['written'])) {
-    const record = await folder.records.get(['written', name])
+  for (const name of await directory.records.children(['written'])) {
+    const record = await directory.records.get(['written', name])
     expect(record).toMatchObject({ pad: 'x'.repeat(100_000) })
     const evidence = String(Object(record).evidence)
-    expect((await folder.blobs.read(evidence))?.length).toBe(3000)
+    expect((await directory.blobs.read(evidence))?.length).toBe(3000)
   }
   for (let i = 0; i < 5; i += 1) {
-    expect([undefined, true]).toContain(Object(await folder.metadata.get(`key ${i}`)).end)
+    expect([undefined, true]).toContain(Object(await directory.metadata.get(`key ${i}`)).end)
   }
   return blobs
 }
 
-test('after kill -9 at random moments, all visible files are complete, and no unfinished ones are left', async () => {
+test('after kill -9 at random times, all stored files are complete and temporary files are cleaned up', async () => {
   await using dir = await makeTempFolder()
   const errors: string[] = []
   const log = pino({ level: 'error' }, { write: (line: string) => errors.push(line) })
-  const moments: number[] = []
+  const killDelays: number[] = []
   let leftovers = 0
   let blobs = 0
   // On a busy machine, few blobs are written between two kills. Ten rounds would show nothing then.
   for (let round = 0; round < 10 || blobs <= 10 || leftovers === 0; round += 1) {
     const child = await startChild(dir.path, 'write')
-    expect(child.firstLine, `after ${moments}`).toBe('open')
-    moments.push(randomInt(5, 250))
-    await delay(moments.at(-1))
+    expect(child.firstLine, `after ${killDelays}`).toBe('open')
+    killDelays.push(randomInt(5, 250))
+    await delay(killDelays.at(-1))
     await child[Symbol.asyncDispose]()
     leftovers += (await readdir(join(dir.path, 'tmp'))).length
-    await using folder = await openDataDirectory({ dataDir: dir.path, log })
+    await using directory = await openDataDirectory({ dataDir: dir.path, log })
     expect(await readdir(join(dir.path, 'tmp'))).toEqual([])
-    blobs = await assertWhole(folder)
+    blobs = await assertIntact(directory)
   }
   expect(errors).toEqual([])
   expect((await stat(join(dir.path, 'format'))).size).toBe(2)

@@ -6,11 +6,11 @@ import { openDataDirectory } from '../../../src/server/store/disk/data-directory
 import { makeTempFolder } from './temp-folder.ts'
 
 test('a damaged record that cannot be moved to the quarantine counts as missing, and can be written again', async () => {
-  await using folder = await makeTempFolder()
-  await using data = await openDataDirectory({ dataDir: folder.path, log: silentLog() })
+  await using directory = await makeTempFolder()
+  await using data = await openDataDirectory({ dataDir: directory.path, log: silentLog() })
   await data.records.put(['a', 'b'], { whole: true })
-  await truncate(join(folder.path, 'records', 'a', 'b.json'), 3)
-  const quarantine = join(folder.path, 'quarantine')
+  await truncate(join(directory.path, 'records', 'a', 'b.json'), 3)
+  const quarantine = join(directory.path, 'quarantine')
   await rm(quarantine, { recursive: true })
   await writeFile(quarantine, 'in the way')
   expect(await data.records.get(['a', 'b'])).toBeUndefined()

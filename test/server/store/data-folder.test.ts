@@ -16,54 +16,54 @@ afterEach(() => temp[Symbol.asyncDispose]())
 
 const openIt = (): Promise<DataDirectory> => openDataDirectory({ dataDir, log: silentLog() })
 
-test('a new folder is made, whose content only user and group can see, and says its format', async () => {
+test('a new data directory gets a format file, and only its user and group can read its contents', async () => {
   {
-    await using folder = await openIt()
-    expect(folder.dataDir).toBe(dataDir)
+    await using directory = await openIt()
+    expect(directory.dataDir).toBe(dataDir)
     expect((await readdir(dataDir)).sort()).toEqual(
       ['blobs', 'format', 'lock', 'metadata', 'quarantine', 'records', 'tmp'].sort(),
     )
     expect(await readFile(join(dataDir, 'format'), 'utf8')).toBe('1\n')
     const mode = async (name: string) => (await stat(join(dataDir, name))).mode & 0o777
     for (const name of ['tmp', 'blobs', 'records']) expect(await mode(name)).toBe(0o750)
-    // Everybody can pass through to the certificates for clients.
+    // Anyone can traverse the directory to reach the certificates for clients.
     expect(await mode('.')).toBe(0o751)
   }
   expect(await readdir(dataDir)).not.toContain('lock')
 })
 
-test('the size of the quarantine and the free disk space can be read', async () => {
-  await using folder = await openIt()
-  expect(await folder.measureQuarantine()).toEqual({ files: 0, bytes: 0 })
-  const { digest } = await folder.blobs.put(Buffer.from('bytes'))
-  await folder.blobs.setAside(digest)
+test("the data directory reports the quarantine's size and the free disk space", async () => {
+  await using directory = await openIt()
+  expect(await directory.measureQuarantine()).toEqual({ files: 0, bytes: 0 })
+  const { digest } = await directory.blobs.put(Buffer.from('bytes'))
+  await directory.blobs.setAside(digest)
   await mkdir(join(dataDir, 'quarantine', 'records', 'a'), { recursive: true })
   await writeFile(join(dataDir, 'quarantine', 'records', 'a', 'b.json'), 'four')
-  expect(await folder.measureQuarantine()).toEqual({ files: 2, bytes: 9 })
-  expect(await folder.freeBytes()).toBeGreaterThan(0)
+  expect(await directory.measureQuarantine()).toEqual({ files: 2, bytes: 9 })
+  expect(await directory.freeBytes()).toBeGreaterThan(0)
 })
 
-test('a journal is a file in the folder, and is closed with it', async () => {
-  const folder = await openIt()
-  const journal = await folder.openJournal('list')
+test('a journal is an NDJSON file in the data directory, and is closed with the directory', async () => {
+  const directory = await openIt()
+  const journal = await directory.openJournal('list')
   await journal.append({ a: 1 })
   expect(await readFile(join(dataDir, 'list.ndjson'), 'utf8')).toBe('{"a":1}\n')
-  await folder[Symbol.asyncDispose]()
+  await directory[Symbol.asyncDispose]()
   await expect(journal.append(2)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
 })
 
-test('all contents are there when the folder is opened again', async () => {
+test('blobs, records and metadata survive reopening the data directory', async () => {
   {
-    await using folder = await openIt()
-    await folder.blobs.put(Buffer.from('bytes'))
-    await folder.records.put(['a', 'b'], { c: 1 })
-    await folder.metadata.set('key', 'value')
+    await using directory = await openIt()
+    await directory.blobs.put(Buffer.from('bytes'))
+    await directory.records.put(['a', 'b'], { c: 1 })
+    await directory.metadata.set('key', 'value')
   }
-  await using folder = await openIt()
-  expect(await folder.records.get(['a', 'b'])).toEqual({ c: 1 })
-  expect(await folder.metadata.get('key')).toBe('value')
-  for await (const { digest } of folder.blobs.list()) {
-    expect(await folder.blobs.read(digest)).toEqual(Buffer.from('bytes'))
+  await using directory = await openIt()
+  expect(await directory.records.get(['a', 'b'])).toEqual({ c: 1 })
+  expect(await directory.metadata.get('key')).toBe('value')
+  for await (const { digest } of directory.blobs.list()) {
+    expect(await directory.blobs.read(digest)).toEqual(Buffer.from('bytes'))
   }
 })
 
@@ -72,28 +72,31 @@ test.each([
   ['0', 'it has format 0', 'Restore it'],
   ['', 'is not a number', 'Restore it'],
   ['one', 'is not a number', 'Restore it'],
-])('a format file that holds %j is refused with a clear word, and nothing is touched', async (text, found, advice) => {
-  await mkdir(dataDir, { recursive: true })
-  await writeFile(join(dataDir, 'format'), text)
-  const refused = await openIt().catch((error: unknown) => error)
-  expect(refused).toMatchObject({ code: 'CONFIGURATION', fields: { key: 'dataDir' } })
-  expect(String(refused)).toContain(found)
-  expect(String(refused)).toContain(advice)
-  expect(await readdir(dataDir)).toEqual(['format'])
-})
+])(
+  'a data directory whose format file contains %j is rejected with advice, and left unchanged',
+  async (text, found, advice) => {
+    await mkdir(dataDir, { recursive: true })
+    await writeFile(join(dataDir, 'format'), text)
+    const failure = await openIt().catch((error: unknown) => error)
+    expect(failure).toMatchObject({ code: 'CONFIGURATION', fields: { key: 'dataDir' } })
+    expect(String(failure)).toContain(found)
+    expect(String(failure)).toContain(advice)
+    expect(await readdir(dataDir)).toEqual(['format'])
+  },
+)
 
-test('leftovers in tmp are deleted: only regular files, and nothing elsewhere', async () => {
+test('opening the data directory deletes leftover files in tmp, and nothing else', async () => {
   await (await openIt())[Symbol.asyncDispose]()
   await mkdir(join(dataDir, 'tmp', 'folder'))
   await writeFile(join(dataDir, 'tmp', 'leftover'), 'x')
   await chmod(join(dataDir, 'tmp', 'leftover'), 0o444)
   await writeFile(join(dataDir, 'notes.txt'), 'of the operator')
-  await using _folder = await openIt()
+  await using _directory = await openIt()
   expect(await readdir(join(dataDir, 'tmp'))).toEqual(['folder'])
   expect(await readdir(dataDir)).toContain('notes.txt')
 })
 
-test('a file in place of the folder is a CONFIGURATION error in one line', async () => {
+test('a file in place of the data directory causes a one-line CONFIGURATION error', async () => {
   await mkdir(join(temp.path, 'deep'))
   for (const path of ['deep/data', 'deep/file']) await writeFile(join(temp.path, path), '')
   await expect(openIt()).rejects.toMatchObject({
@@ -104,14 +107,14 @@ test('a file in place of the folder is a CONFIGURATION error in one line', async
   await expect(below).rejects.toMatchObject({ code: 'CONFIGURATION' })
 })
 
-test('closing twice is fine', async () => {
-  const folder = await openIt()
-  await folder[Symbol.asyncDispose]()
-  await folder[Symbol.asyncDispose]()
+test('closing the data directory twice is harmless', async () => {
+  const directory = await openIt()
+  await directory[Symbol.asyncDispose]()
+  await directory[Symbol.asyncDispose]()
 })
 
-test('if the folder cannot be created, the start fails and says so', async () => {
-  // The recursive `mkdir` of Node.js never comes back from there.
+test('startup fails with an explanation if the data directory cannot be created', async () => {
+  // The recursive `mkdir` of Node.js hangs on this path.
   await expect(openDataDirectory({ dataDir: '/proc/terramirror/data', log: silentLog() })).rejects.toMatchObject({
     code: 'CONFIGURATION',
     message: expect.stringMatching(
@@ -120,7 +123,7 @@ test('if the folder cannot be created, the start fails and says so', async () =>
   })
 })
 
-test('a folder without write permission is an error in one line, with path, user and mode', async () => {
+test('an unwritable data directory causes a one-line error with the path, user and mode', async () => {
   await mkdir(dataDir, { recursive: true, mode: 0o755 })
   // Root may write everywhere.
   const isRoot = process.geteuid?.() === 0
@@ -130,11 +133,11 @@ test('a folder without write permission is an error in one line, with path, user
   } else {
     await chmod(dataDir, 0o555)
   }
-  const refused = await openIt().catch((error: unknown) => error)
+  const failure = await openIt().catch((error: unknown) => error)
   if (isRoot) process.seteuid?.(0)
   const mode = isRoot ? '0755' : '0555'
   const uid = isRoot ? 65_534 : process.geteuid?.()
-  expect(refused).toMatchObject({ code: 'CONFIGURATION', fields: { key: 'dataDir' } })
-  expect(String(refused)).toContain(`Cannot write data directory ${dataDir} as uid ${uid}, mode ${mode}, owner `)
-  expect(String(refused)).not.toContain('\n')
+  expect(failure).toMatchObject({ code: 'CONFIGURATION', fields: { key: 'dataDir' } })
+  expect(String(failure)).toContain(`Cannot write data directory ${dataDir} as uid ${uid}, mode ${mode}, owner `)
+  expect(String(failure)).not.toContain('\n')
 })

@@ -8,25 +8,25 @@ import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts
 import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof makeTempFolder>>
 let store: DiskBlobStore
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
-  store = new DiskBlobStore(new DurableDirectories(folder.path))
+  directory = await makeTempFolder()
+  store = new DiskBlobStore(new DurableDirectories(directory.path))
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => directory[Symbol.asyncDispose]())
 
-const pathOf = (digest: string): string => join(folder.path, 'blobs', 'sha256', digest.slice(0, 2), digest)
+const pathOf = (digest: string): string => join(directory.path, 'blobs', 'sha256', digest.slice(0, 2), digest)
 
-test('a blob is a read-only file named after its content', async () => {
+test('a blob is a read-only file named after its digest', async () => {
   const { digest } = await store.put(Buffer.from('hello'))
   expect(await readFile(pathOf(digest), 'utf8')).toBe('hello')
   expect((await stat(pathOf(digest))).mode & 0o777).toBe(0o444)
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
-test('an existing copy of the wrong size is replaced, one of the right size stays', async () => {
+test('storing a blob replaces an existing file only if that file has the wrong size', async () => {
   const bytes = randomBytes(1000)
   const { digest } = await store.put(bytes)
   await chmod(pathOf(digest), 0o644)
@@ -38,7 +38,7 @@ test('an existing copy of the wrong size is replaced, one of the right size stay
   await incoming.append(bytes)
   await incoming.commit()
   expect((await stat(pathOf(digest))).ino).toBe(before.ino)
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
 test('read never returns damaged bytes', async () => {
@@ -50,7 +50,7 @@ test('read never returns damaged bytes', async () => {
   expect(await store.read(digest)).toBeUndefined()
 })
 
-test('the fingerprint changes when the file does', async () => {
+test("a blob's fingerprint changes when its file is modified", async () => {
   const { digest, fingerprint } = await store.put(Buffer.from('hello'))
   await chmod(pathOf(digest), 0o644)
   expect((await store.stat(digest))?.fingerprint).toBe(fingerprint)
@@ -63,15 +63,15 @@ test('a damaged blob is moved to the quarantine, and replaces an older copy ther
   await store.setAside(digest)
   await store.put(Buffer.from('bad'))
   await store.setAside(digest)
-  expect(await readFile(join(folder.path, 'quarantine', digest), 'utf8')).toBe('bad')
+  expect(await readFile(join(directory.path, 'quarantine', digest), 'utf8')).toBe('bad')
 })
 
-test('other files are not listed as blobs', async () => {
+test('stray files in the blob directory are not listed as blobs', async () => {
   const { digest } = await store.put(Buffer.from('blob'))
   const other = sha256(Buffer.from('elsewhere'))
-  await mkdir(join(folder.path, 'blobs', 'sha256', 'zz'), { recursive: true })
-  await writeFile(join(folder.path, 'blobs', 'sha256', 'zz', other), 'elsewhere')
-  await writeFile(join(folder.path, 'blobs', 'sha256', 'README'), '')
+  await mkdir(join(directory.path, 'blobs', 'sha256', 'zz'), { recursive: true })
+  await writeFile(join(directory.path, 'blobs', 'sha256', 'zz', other), 'elsewhere')
+  await writeFile(join(directory.path, 'blobs', 'sha256', 'README'), '')
   await writeFile(`${pathOf(digest)}.rsync`, '')
   await mkdir(pathOf(digest).replace(/.$/, digest.endsWith('0') ? '1' : '0'))
   const found: string[] = []
@@ -79,26 +79,26 @@ test('other files are not listed as blobs', async () => {
   expect(found).toEqual([digest])
 })
 
-test('folders that another program deleted are created again', async () => {
+test('the blob store recreates directories that another program deleted', async () => {
   const { digest } = await store.put(Buffer.from('one'))
-  await rm(join(folder.path, 'blobs'), { recursive: true })
-  await rm(join(folder.path, 'tmp'), { recursive: true })
+  await rm(join(directory.path, 'blobs'), { recursive: true })
+  await rm(join(directory.path, 'tmp'), { recursive: true })
   await store.put(Buffer.from('one'))
   expect(await store.read(digest)).toEqual(Buffer.from('one'))
 })
 
-test('a read error names the operation and the path', async () => {
-  await mkdir(join(folder.path, 'blobs'))
-  await writeFile(join(folder.path, 'blobs', 'sha256'), 'a file in the way')
+test('a failure to store a blob names the path, and leaves no temporary file', async () => {
+  await mkdir(join(directory.path, 'blobs'))
+  await writeFile(join(directory.path, 'blobs', 'sha256'), 'a file in the way')
   await expect(store.put(Buffer.from('x'))).rejects.toMatchObject({
     code: 'STORAGE_FAILED',
-    message: expect.stringContaining(folder.path),
+    message: expect.stringContaining(directory.path),
   })
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
-test('200 rounds leave no file descriptor open', async () => {
-  const held = await store.put(Buffer.from('held'))
+test('200 rounds of blob reads and writes leak no file descriptors', async () => {
+  const stored = await store.put(Buffer.from('held'))
   const open = (): number => readdirSync('/proc/self/fd').length
   const before = open()
   for (let round = 0; round < 200; round += 1) {
@@ -108,25 +108,25 @@ test('200 rounds leave no file descriptor open', async () => {
     await follower.read(Buffer.alloc(4), 0, 4)
     if (round % 7 === 0) await incoming.restart()
     if (round % 2 === 0) await incoming.commit()
-    await using blob = await store.open(held.digest)
+    await using blob = await store.open(stored.digest)
     await blob?.read(Buffer.alloc(4), 0, 4)
-    await store.read(held.digest)
+    await store.read(stored.digest)
     await store.open('0'.repeat(64))
   }
   expect(open()).toBeLessThanOrEqual(before + 2)
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
 test('memory stays flat while 300 MB are stored', async () => {
-  const piece = randomBytes(64 * 1024)
+  const chunk = randomBytes(64 * 1024)
   await using incoming = await store.create()
-  for (let i = 0; i < 160; i += 1) await incoming.append(piece)
+  for (let i = 0; i < 160; i += 1) await incoming.append(chunk)
   const before = process.memoryUsage().rss
   let peak = before
   for (let i = 0; i < 4800; i += 1) {
-    await incoming.append(piece)
+    await incoming.append(chunk)
     if (i % 100 === 0) peak = Math.max(peak, process.memoryUsage().rss)
   }
-  expect(incoming.size).toBe(4960 * piece.length)
+  expect(incoming.size).toBe(4960 * chunk.length)
   expect((peak - before) / 1e6).toBeLessThan(30)
 })

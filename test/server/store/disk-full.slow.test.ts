@@ -11,18 +11,18 @@ import { makeTempFolder } from './temp-folder.ts'
 
 /** A file system of 2 MB in memory, unmounted when disposed; undefined where mounting is not permitted. */
 async function mountSmall(options = 'size=2m'): Promise<(AsyncDisposable & { path: string }) | undefined> {
-  const folder = await makeTempFolder()
+  const directory = await makeTempFolder()
   try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'tmpfs', folder.path], { stdio: 'ignore' })
+    execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'tmpfs', directory.path], { stdio: 'ignore' })
   } catch {
-    await folder[Symbol.asyncDispose]()
+    await directory[Symbol.asyncDispose]()
     return undefined
   }
   const unmount = async (): Promise<void> => {
-    execFileSync('umount', ['-l', folder.path])
-    await folder[Symbol.asyncDispose]()
+    execFileSync('umount', ['-l', directory.path])
+    await directory[Symbol.asyncDispose]()
   }
-  return { path: folder.path, [Symbol.asyncDispose]: unmount }
+  return { path: directory.path, [Symbol.asyncDispose]: unmount }
 }
 
 const probe = await mountSmall()
@@ -34,13 +34,13 @@ async function fill(path: string): Promise<void> {
 }
 
 test.skipIf(probe === undefined)(
-  'a download that fills the disk is STORAGE_FULL, and its space is free at once',
+  'a download that fills the disk fails with STORAGE_FULL, and frees its space immediately',
   async () => {
     await using disk = await mountSmall()
     const dataDir = disk?.path ?? ''
-    await using folder = await openDataDirectory({ dataDir, log: silentLog() })
-    const held = await folder.blobs.put(randomBytes(100_000))
-    await using incoming = await folder.blobs.create()
+    await using directory = await openDataDirectory({ dataDir, log: silentLog() })
+    const stored = await directory.blobs.put(randomBytes(100_000))
+    await using incoming = await directory.blobs.create()
     const append = async (): Promise<void> => {
       for (let i = 0; i < 100; i += 1) await incoming.append(randomBytes(64 * 1024))
     }
@@ -51,8 +51,8 @@ test.skipIf(probe === undefined)(
     expect(await readdir(join(dataDir, 'tmp'))).toEqual([])
     await expect(incoming.append(Buffer.from('x'))).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
     await expect(incoming.commit()).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
-    expect(await folder.blobs.read(held.digest)).toHaveLength(100_000)
-    await folder.blobs.put(randomBytes(1_000_000))
+    expect(await directory.blobs.read(stored.digest)).toHaveLength(100_000)
+    await directory.blobs.put(randomBytes(1_000_000))
     await incoming.restart()
     await incoming.append(randomBytes(1000))
     expect(await incoming.commit()).toMatchObject({ size: 1000 })
@@ -60,36 +60,36 @@ test.skipIf(probe === undefined)(
 )
 
 test.skipIf(probe === undefined)(
-  'on a full disk what is held is served, records stay as they were, and a restart works',
+  'on a full disk, stored blobs stay readable, records stay intact, and a restart works',
   async () => {
     await using disk = await mountSmall()
     const dataDir = disk?.path ?? ''
     {
-      await using folder = await openDataDirectory({ dataDir, log: silentLog() })
-      const held = await folder.blobs.put(randomBytes(100_000))
-      await folder.records.put(['r'], 'old')
-      await folder.metadata.set('key', 'old')
+      await using directory = await openDataDirectory({ dataDir, log: silentLog() })
+      const stored = await directory.blobs.put(randomBytes(100_000))
+      await directory.records.put(['r'], 'old')
+      await directory.metadata.set('key', 'old')
       await fill(dataDir)
-      await expect(folder.records.put(['r'], 'x'.repeat(100_000))).rejects.toMatchObject({ code: 'STORAGE_FULL' })
-      await expect(folder.blobs.put(randomBytes(100_000))).rejects.toMatchObject({ code: 'STORAGE_FULL' })
-      await folder.metadata.set('key', 'new')
-      expect(await folder.metadata.get('key')).toBe('new')
-      expect(await folder.records.get(['r'])).toBe('old')
-      expect(await folder.blobs.read(held.digest)).toHaveLength(100_000)
+      await expect(directory.records.put(['r'], 'x'.repeat(100_000))).rejects.toMatchObject({ code: 'STORAGE_FULL' })
+      await expect(directory.blobs.put(randomBytes(100_000))).rejects.toMatchObject({ code: 'STORAGE_FULL' })
+      await directory.metadata.set('key', 'new')
+      expect(await directory.metadata.get('key')).toBe('new')
+      expect(await directory.records.get(['r'])).toBe('old')
+      expect(await directory.blobs.read(stored.digest)).toHaveLength(100_000)
       expect(await readdir(join(dataDir, 'tmp'))).toEqual([])
     }
-    await using folder = await openDataDirectory({ dataDir, log: silentLog() })
-    expect(await folder.records.get(['r'])).toBe('old')
-    expect(await folder.metadata.get('key')).toBe('old')
-    await folder.records.delete(['r'])
+    await using directory = await openDataDirectory({ dataDir, log: silentLog() })
+    expect(await directory.records.get(['r'])).toBe('old')
+    expect(await directory.metadata.get('key')).toBe('old')
+    await directory.records.delete(['r'])
     await rm(join(dataDir, 'filler'))
-    await folder.records.put(['r'], 'new')
-    expect(await folder.records.get(['r'])).toBe('new')
+    await directory.records.put(['r'], 'new')
+    expect(await directory.records.get(['r'])).toBe('new')
   },
 )
 
 test.skipIf(probe === undefined)(
-  'a journal on a full disk refuses what it cannot take, and stays readable',
+  'a journal on a full disk rejects entries that do not fit, and stays readable',
   async () => {
     await using disk = await mountSmall()
     const stateDir = disk?.path ?? ''
@@ -101,33 +101,33 @@ test.skipIf(probe === undefined)(
       for (let n = 0; n < 20; n += 1) await journal.append({ n, pad })
     }
     await expect(fillUp()).rejects.toMatchObject({ code: 'STORAGE_FULL' })
-    const held = await Array.fromAsync(journal.read())
-    expect(held.length).toBeGreaterThan(3)
-    expect(held[0]).toBe('kept')
-    await expect(journal.replace(held)).rejects.toMatchObject({ code: 'STORAGE_FULL' })
-    expect(await Array.fromAsync(journal.read())).toEqual(held)
+    const stored = await Array.fromAsync(journal.read())
+    expect(stored.length).toBeGreaterThan(3)
+    expect(stored[0]).toBe('kept')
+    await expect(journal.replace(stored)).rejects.toMatchObject({ code: 'STORAGE_FULL' })
+    expect(await Array.fromAsync(journal.read())).toEqual(stored)
     expect(await readdir(join(stateDir, 'tmp'))).toEqual([])
     await journal.append('small')
     {
       await using again = await openStateDirectory({ stateDir, log: silentLog(), lockDir: false })
       await using same = await again.journal('j')
-      expect(await Array.fromAsync(same.read())).toEqual([...held, 'small'])
+      expect(await Array.fromAsync(same.read())).toEqual([...stored, 'small'])
     }
   },
 )
 
-test.skipIf(probe === undefined)('a disk without free inodes is STORAGE_FULL', async () => {
+test.skipIf(probe === undefined)('running out of inodes is reported as STORAGE_FULL', async () => {
   await using disk = await mountSmall('size=2m,nr_inodes=12')
   const dataDir = disk?.path ?? ''
-  await using folder = await openDataDirectory({ dataDir, log: silentLog() })
+  await using directory = await openDataDirectory({ dataDir, log: silentLog() })
   const fillInodes = async (): Promise<void> => {
-    for (let i = 0; i < 20; i += 1) await folder.records.put([`r${i}`], i)
+    for (let i = 0; i < 20; i += 1) await directory.records.put([`r${i}`], i)
   }
   await expect(fillInodes()).rejects.toMatchObject({ code: 'STORAGE_FULL' })
 })
 
 test.skipIf(probe === undefined)(
-  'a read-only data folder is an error in one line, with path, user and mode',
+  'a read-only data directory causes a one-line error with the path, user and mode',
   async () => {
     await using disk = await mountSmall('ro,mode=755')
     const dataDir = disk?.path ?? ''

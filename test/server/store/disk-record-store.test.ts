@@ -6,29 +6,29 @@ import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-stor
 import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof makeTempFolder>>
 let store: DiskRecordStore
 let lines: { level: number; msg: string }[]
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
+  directory = await makeTempFolder()
   lines = []
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  store = new DiskRecordStore(new DurableDirectories(folder.path), log)
+  store = new DiskRecordStore(new DurableDirectories(directory.path), log)
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => directory[Symbol.asyncDispose]())
 
-test('a record is a readable file whose path an operator understands', async () => {
+test('a record is stored as formatted JSON, at a path that mirrors its key', async () => {
   await store.put(['providers', 'registry.example', 'Acme', '1.0.0-RC1'], { a: 1 })
-  const path = join(folder.path, 'records', 'providers', 'registry.example', '%41cme', '1.0.0-%52%431.json')
+  const path = join(directory.path, 'records', 'providers', 'registry.example', '%41cme', '1.0.0-%52%431.json')
   expect(await readFile(path, 'utf8')).toBe('{\n  "a": 1\n}\n')
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
-test('names that differ only in case have different paths where case is ignored', async () => {
+test('record names that differ only in case do not collide on a case-insensitive file system', async () => {
   await store.put(['Rc'], 1)
   await store.put(['rc'], 2)
-  const names = (await readdir(join(folder.path, 'records'))).map((name) => name.toLowerCase())
+  const names = (await readdir(join(directory.path, 'records'))).map((name) => name.toLowerCase())
   expect(new Set(names).size).toBe(2)
 })
 
@@ -39,13 +39,13 @@ test('a name that ends in .json does not collide with another record', async () 
 })
 
 test.each(['', '{"torn": ', '\0\0\0\0'])(
-  'a record that holds %j is set aside and logged, and can be written again',
+  'a record with the invalid JSON %j is quarantined and logged, and can be written again',
   async (text) => {
     await store.put(['a', 'b'], 1)
-    const path = join(folder.path, 'records', 'a', 'b.json')
+    const path = join(directory.path, 'records', 'a', 'b.json')
     await writeFile(path, text)
     expect(await Promise.all([store.get(['a', 'b']), store.get(['a', 'b'])])).toEqual([undefined, undefined])
-    expect(await readFile(join(folder.path, 'quarantine', 'records', 'a', 'b.json'), 'utf8')).toBe(text)
+    expect(await readFile(join(directory.path, 'quarantine', 'records', 'a', 'b.json'), 'utf8')).toBe(text)
     expect(lines).toEqual([expect.objectContaining({ level: 50, path })])
     expect(await store.children(['a'])).toEqual([])
     await store.put(['a', 'b'], 2)
@@ -55,15 +55,15 @@ test.each(['', '{"torn": ', '\0\0\0\0'])(
 
 test('a damaged record that is being replaced is not moved to the quarantine', async () => {
   await store.put(['a'], 1)
-  await writeFile(join(folder.path, 'records', 'a.json'), '{')
+  await writeFile(join(directory.path, 'records', 'a.json'), '{')
   const put = store.put(['a'], 2)
   await Promise.all([store.get(['a']), put])
   expect(await store.get(['a'])).toBe(2)
 })
 
-test('other files and empty folders are not children', async () => {
+test('listing records ignores stray files and empty directories', async () => {
   await store.put(['good'], 1)
-  const records = join(folder.path, 'records')
+  const records = join(directory.path, 'records')
   for (const name of ['.DS_Store', '.good.json.Xy12', 'good.json~', 'UPPER.json', '%zz.json', '.json', '%41%.json']) {
     await writeFile(join(records, name), '1')
   }
@@ -71,7 +71,7 @@ test('other files and empty folders are not children', async () => {
   expect(await store.children([])).toEqual(['good'])
 })
 
-test('a record that cannot be read is an error, not a missing one', async () => {
-  await mkdir(join(folder.path, 'records', 'a.json'), { recursive: true })
+test('an unreadable record causes an error instead of counting as missing', async () => {
+  await mkdir(join(directory.path, 'records', 'a.json'), { recursive: true })
   await expect(store.get(['a'])).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
 })

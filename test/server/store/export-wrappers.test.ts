@@ -26,46 +26,49 @@ const large = await tarOf({
   ...format,
 })
 
-async function* inPieces(file: Buffer, size = 65_536) {
+async function* inChunks(file: Buffer, size = 65_536) {
   for (let start = 0; start < file.length; start += size) yield file.subarray(start, start + size)
 }
 
-const unpack = (file: Buffer) => Array.fromAsync(unpackDirectory(inPieces(file)))
+const unpack = (file: Buffer) => Array.fromAsync(unpackDirectory(inChunks(file)))
 const through = (command: string) => execFileSync('sh', ['-c', command], { input: large, maxBuffer: 4 * large.length })
 
 describe.each([
   ['gzip', gzipSync],
   ['zstd', zstdCompressSync],
 ])('an export that is compressed with %s', (_, compress: (bytes: Buffer) => Buffer) => {
-  test.each([1, 7, 65_536])('may have several parts and padding, and arrive %i bytes at a time', async (size) => {
-    const part = (start: number, end?: number) => compress(small.subarray(start, end))
-    const padding = Buffer.alloc(21)
-    const file = Buffer.concat([part(0, 100), part(0, 0), part(100, 900), padding, part(900), padding])
-    expect(await buffer(unwrapExport(inPieces(file, size)))).toEqual(small)
-  })
+  test.each([1, 7, 65_536])(
+    'decompresses an export with several frames and padding, in chunks of %i bytes',
+    async (size) => {
+      const part = (start: number, end?: number) => compress(small.subarray(start, end))
+      const padding = Buffer.alloc(21)
+      const file = Buffer.concat([part(0, 100), part(0, 0), part(100, 900), padding, part(900), padding])
+      expect(await buffer(unwrapExport(inChunks(file, size)))).toEqual(small)
+    },
+  )
 
-  test('is reported as incomplete wherever it is cut off', async () => {
+  test('a compressed export is reported as incomplete wherever it is truncated', async () => {
     const file = compress(small)
     for (let length = 4; length < file.length; length++)
       await expect(unpack(file.subarray(0, length)), String(length)).rejects.toThrow('damaged or incomplete')
   })
 
-  test('is reported as incomplete at once if a failed copy left zeros in place of its end', async () => {
+  test('a compressed export is reported as incomplete if a failed copy replaced its end with zeros', async () => {
     const file = Buffer.concat([compress(large).subarray(0, 200_000), Buffer.alloc(20_000_000)])
     await expect(unpack(file)).rejects.toThrow('damaged or incomplete')
   })
 
-  test('yields the entries that precede damage, also to a slow reader', async () => {
+  test('a damaged export yields the entries before the damage, even to a slow reader', async () => {
     const kinds: string[] = []
     const file = Buffer.concat([compress(small), compress(small), compress(small).subarray(0, 12)])
     const read = async () => {
-      for await (const { kind } of unpackDirectory(inPieces(file))) kinds.push(await setTimeout(30, kind))
+      for await (const { kind } of unpackDirectory(inChunks(file))) kinds.push(await setTimeout(30, kind))
     }
     await expect(read()).rejects.toThrow('damaged or incomplete')
     expect(kinds).toEqual(['record', 'record'])
   })
 
-  test('keeps the error of an interrupted upload', async () => {
+  test('decompression passes on the original error of an interrupted upload', async () => {
     const error = invalidExport('interrupted')
     async function* upload() {
       yield compress(large).subarray(0, 200_000)
@@ -74,31 +77,37 @@ describe.each([
     await expect(Array.fromAsync(unpackDirectory(upload()))).rejects.toBe(error)
   })
 
-  test('is rejected if it expands like an archive bomb', async () => {
+  test('rejects an export that expands like a decompression bomb', async () => {
     const file = Buffer.concat([compress(small), ...Array(60).fill(compress(Buffer.alloc(2 ** 20)))])
     await expect(unpack(file)).rejects.toThrow('more than 200 times its size')
   })
 })
 
-describe.runIf(hasPrograms('zstd', 'pzstd', 'xz', 'bzip2', 'gpg'))('the output of', () => {
-  test.each(['gzip', 'zstd', 'zstd --long', 'pzstd -q'])('%s is decompressed', async (command) => {
-    expect(large.equals(await buffer(unwrapExport(inPieces(through(command)))))).toBe(true)
-  })
+describe.runIf(hasPrograms('zstd', 'pzstd', 'xz', 'bzip2', 'gpg'))(
+  'exports processed by real compression and encoding tools',
+  () => {
+    test.each(['gzip', 'zstd', 'zstd --long', 'pzstd -q'])(
+      'an export piped through %s is decompressed',
+      async (command) => {
+        expect(large.equals(await buffer(unwrapExport(inChunks(through(command)))))).toBe(true)
+      },
+    )
 
-  test.each([
-    ['zstd --long=28', 'zstd -d --long=31'],
-    ['xz -0', 'xz -d'],
-    ['bzip2', 'bzip2 -d'],
-    ['gzip | zstd', 'still compressed'],
-    ['gpg -q --no-autostart --store', 'OpenPGP'],
-    ['base64', 'base64 -d'],
-    [`printf '\\377\\376'; iconv -f latin1 -t utf-16le`, 'PowerShell'],
-  ])('%s is rejected with what to do', async (command, advice) => {
-    await expect(unpack(through(command))).rejects.toThrow(new RegExp(`^cannot import this file: .*${advice}`))
-  })
-})
+    test.each([
+      ['zstd --long=28', 'zstd -d --long=31'],
+      ['xz -0', 'xz -d'],
+      ['bzip2', 'bzip2 -d'],
+      ['gzip | zstd', 'still compressed'],
+      ['gpg -q --no-autostart --store', 'OpenPGP'],
+      ['base64', 'base64 -d'],
+      [`printf '\\377\\376'; iconv -f latin1 -t utf-16le`, 'PowerShell'],
+    ])('an export piped through %s is rejected with a remedy', async (command, advice) => {
+      await expect(unpack(through(command))).rejects.toThrow(new RegExp(`^cannot import this file: .*${advice}`))
+    })
+  },
+)
 
-test('a tar that contains an export is named as such', async () => {
+test('an export nested in another tar is rejected with advice to extract it', async () => {
   const file = await tarOf({ 'usb/mirror.tar': small })
   await expect(unpack(gzipSync(file))).rejects.toThrow(/"usb\/mirror.tar".*tar -xf/)
 })

@@ -3,32 +3,32 @@ import { expect, test } from 'vitest'
 import type { DirectoryEntry } from '../../../src/server/store/directory-entry.ts'
 import { packDirectory, unpackDirectory } from '../../../src/server/store/disk/directory-archive.ts'
 
-type Whole =
+type BufferedEntry =
   | { readonly key: readonly string[]; readonly document: unknown }
   | { readonly digest: string; readonly bytes: string }
 
 const name = fc
   .string({ minLength: 1, maxLength: 180, unit: 'grapheme' })
   .filter((text) => text.length <= 180 && !text.includes('\0'))
-const entry: fc.Arbitrary<Whole> = fc.oneof(
+const entry: fc.Arbitrary<BufferedEntry> = fc.oneof(
   fc.record({ key: fc.array(name, { minLength: 1, maxLength: 5 }), document: fc.jsonValue() }),
   fc.record({ digest: fc.stringMatching(/^[0-9a-f]{64}$/), bytes: fc.stringMatching(/^[a-z]{0,2000}$/) }),
 )
 
-async function* given(entries: readonly Whole[]): AsyncGenerator<DirectoryEntry> {
+async function* given(entries: readonly BufferedEntry[]): AsyncGenerator<DirectoryEntry> {
   for (const each of entries) {
     if ('key' in each) yield { kind: 'record', ...each }
     else yield { kind: 'blob', digest: each.digest, size: each.bytes.length, bytes: [Buffer.from(each.bytes)] }
   }
 }
 
-/** `reads`: whether the bytes of a blob are read, or passed over. */
-async function unpack(archive: Buffer, reads = () => true): Promise<Whole[]> {
-  const entries: Whole[] = []
-  async function* pieces() {
+/** `reads` decides whether the bytes of a blob are read or skipped. */
+async function unpack(archive: Buffer, reads = () => true): Promise<BufferedEntry[]> {
+  const entries: BufferedEntry[] = []
+  async function* chunks() {
     for (let start = 0; start < archive.length; start += 700) yield archive.subarray(start, start + 700)
   }
-  for await (const each of unpackDirectory(pieces())) {
+  for await (const each of unpackDirectory(chunks())) {
     if (each.kind === 'record') entries.push({ key: each.key, document: each.document })
     else
       entries.push({ digest: each.digest, bytes: reads() ? `${Buffer.concat(await Array.fromAsync(each.bytes))}` : '' })
@@ -36,7 +36,8 @@ async function unpack(archive: Buffer, reads = () => true): Promise<Whole[]> {
   return entries
 }
 
-const pack = async (entries: readonly Whole[]) => Buffer.concat(await Array.fromAsync(packDirectory(given(entries))))
+const pack = async (entries: readonly BufferedEntry[]) =>
+  Buffer.concat(await Array.fromAsync(packDirectory(given(entries))))
 
 test('records and blobs are unpacked as they were packed, in order', async () => {
   await fc.assert(
@@ -47,7 +48,7 @@ test('records and blobs are unpacked as they were packed, in order', async () =>
   )
 })
 
-test('unread blobs are skipped', async () => {
+test('unpacking an export skips the blobs that the caller does not read', async () => {
   const digest = 'a'.repeat(64)
   const archive = await pack([
     { digest, bytes: 'x'.repeat(1_000_000) },
@@ -59,19 +60,19 @@ test('unread blobs are skipped', async () => {
   ])
 })
 
-test('an archive that is cut off anywhere is reported as incomplete', async () => {
+test('an export that is truncated anywhere is rejected', async () => {
   const archive = await pack([
     { key: ['a', 'b'], document: { c: 1 } },
     { digest: 'a'.repeat(64), bytes: 'x'.repeat(900) },
   ])
-  // What follows the last file says only that nothing follows.
+  // Only padding and the end-of-archive marker follow the last file.
   const end = archive.lastIndexOf('1\n') + 2
   for (let length = 0; length < end; length += 37) {
     await expect(unpack(archive.subarray(0, length)), String(length)).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
   }
 })
 
-test('a second archive after a complete one must be complete, too', async () => {
+test('two concatenated exports are accepted, unless the second is truncated', async () => {
   const archive = await pack([{ key: ['a', 'b'], document: { c: 1 } }])
   await expect(unpack(Buffer.concat([archive, archive]))).resolves.toHaveLength(2)
   const cut = archive.subarray(0, archive.lastIndexOf('format\0'))

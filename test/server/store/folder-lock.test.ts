@@ -44,9 +44,9 @@ async function pidThatIsGone(): Promise<number> {
   return child.pid ?? 0
 }
 
-const refusal = expect.objectContaining({ code: 'CONFIGURATION', fields: { key: 'dataDir', isInUse: true } })
+const inUseError = expect.objectContaining({ code: 'CONFIGURATION', fields: { key: 'dataDir', isInUse: true } })
 
-test('a second process is refused, with the process that has the lock, its machine, its start and the lock file', async () => {
+test("a second process cannot get the lock, and is shown the holder's PID, host, start time and lock file", async () => {
   await using child = await startChild(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
   await using second = await startChild(temp.path, 'hold')
@@ -56,7 +56,7 @@ test('a second process is refused, with the process that has the lock, its machi
   }
 })
 
-test('after kill -9 the next start takes over at once', async () => {
+test('after kill -9, the next process takes over the directory lock immediately', async () => {
   const child = await startChild(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
   await child[Symbol.asyncDispose]()
@@ -65,12 +65,12 @@ test('after kill -9 the next start takes over at once', async () => {
   expect(next.firstLine).toBe('open')
 })
 
-test('one process cannot open a folder twice', async () => {
+test('a process cannot lock the same directory twice', async () => {
   await using _lock = await acquire()
-  await expect(acquire()).rejects.toEqual(refusal)
+  await expect(acquire()).rejects.toEqual(inUseError)
 })
 
-test('a released lock is deleted, and free at once', async () => {
+test('releasing a lock deletes its file, and it can be acquired again immediately', async () => {
   for (let round = 0; round < 3; round += 1) {
     await using _lock = await acquire()
     expect(JSON.parse(await readFile(file, 'utf8'))).toMatchObject({ pid: process.pid, hostname: hostname() })
@@ -79,18 +79,18 @@ test('a released lock is deleted, and free at once', async () => {
   expect(lines).toEqual([])
 })
 
-test('a lock is free if another process has got its pid', async () => {
+test('a lock is stale if its PID was reused by another process', async () => {
   await writeLock({ pid: process.ppid, processStart: '1' })
   await using _lock = await acquire()
   expect(lines).toEqual([expect.objectContaining({ level: 40 })])
 })
 
-test('a lock with our own pid from before a restart is free (containers)', async () => {
+test('a lock with our own PID from before a container restart is stale', async () => {
   await writeLock({ processStart: '1' })
   await using _lock = await acquire()
 })
 
-test('the lock of an ended process is free, that of a running one is not', async () => {
+test('the lock of an exited process can be taken over, but the lock of a running process cannot', async () => {
   await writeLock({ pid: await pidThatIsGone() })
   {
     await using _lock = await acquire()
@@ -98,20 +98,20 @@ test('the lock of an ended process is free, that of a running one is not', async
   const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
   const { processStart: _ours, ...holder } = await describeThisProcess('theirs', temp.path)
   await writeFile(file, JSON.stringify({ ...holder, pid: child.pid }))
-  await expect(acquire()).rejects.toEqual(refusal)
+  await expect(acquire()).rejects.toEqual(inUseError)
   child.kill('SIGKILL')
 })
 
-test('the lock of another machine is free 45 seconds after its last heartbeat', async () => {
+test("another machine's lock expires 45 seconds after its last heartbeat", async () => {
   for (const elsewhere of [{ hostname: 'other.example' }, { bootId: 'of another boot' }]) {
     await writeLock(elsewhere, 40_000)
-    await expect(acquire()).rejects.toEqual(refusal)
+    await expect(acquire()).rejects.toEqual(inUseError)
     await writeLock(elsewhere, 50_000)
     await using _lock = await acquire()
   }
 })
 
-test('an incomplete lock file is free after a moment', async () => {
+test('a truncated or empty lock file does not block the directory', async () => {
   await writeFile(file, '{"pid": 1')
   await utimes(file, new Date(0), new Date(0))
   {
@@ -121,10 +121,10 @@ test('an incomplete lock file is free after a moment', async () => {
   await using _lock = await acquire()
 })
 
-test.each([2, 8, 40])('of %i starters that find a free lock at the same time, one gets it', async (starters) => {
+test.each([2, 8, 40])('exactly one of %i concurrent attempts takes over a stale lock', async (starters) => {
   for (let round = 0; round < 5; round += 1) {
     await writeLock({ pid: await pidThatIsGone() })
-    // Starters that are a few steps apart are the dangerous ones: one acts on a lock that another has replaced.
+    // Attempts that are a few steps apart are the riskiest: one acts on a lock that another has replaced.
     const start = async (_: unknown, index: number): Promise<FolderLock> => {
       for (let step = 0; step < index * round; step += 4) await stat(temp.path)
       return await acquire()
@@ -132,20 +132,20 @@ test.each([2, 8, 40])('of %i starters that find a free lock at the same time, on
     const results = await Promise.allSettled(Array.from({ length: starters }, start))
     const owners = results.filter((result) => result.status === 'fulfilled')
     expect(owners).toHaveLength(1)
-    for (const result of results) if (result.status === 'rejected') expect(result.reason).toEqual(refusal)
+    for (const result of results) if (result.status === 'rejected') expect(result.reason).toEqual(inUseError)
     await owners[0]?.value[Symbol.asyncDispose]()
     expect(await readdir(temp.path)).toEqual([])
   }
 })
 
-test('a starter that was killed during a takeover does not block the folder', async () => {
+test('a process killed while taking over a lock does not block the directory', async () => {
   await writeLock({ pid: await pidThatIsGone() })
   await writeFile(`${file}.takeover`, '')
   await using _lock = await acquire()
   expect(await readdir(temp.path)).toEqual(['lock'])
 })
 
-test('of three processes that find a free lock at the same time, one gets it', async () => {
+test('exactly one of three concurrent processes takes over a stale lock', async () => {
   await writeLock({ pid: await pidThatIsGone() })
   const children = await Promise.all([1, 2, 3].map(() => startChild(temp.path, 'hold')))
   try {
@@ -155,7 +155,7 @@ test('of three processes that find a free lock at the same time, one gets it', a
   }
 })
 
-test('the heartbeat renews the time of the file', async () => {
+test("the heartbeat updates the lock file's mtime", async () => {
   await using _lock = await acquire({ heartbeatMs: 20 })
   await utimes(file, new Date(0), new Date(0))
   await expect.poll(async () => (await stat(file)).mtimeMs).toBeGreaterThan(Date.now() - 60_000)
@@ -172,16 +172,16 @@ test('a process that loses the lock is notified once, logs it, and leaves the ne
   expect(await readFile(file, 'utf8')).toContain('other.example')
 })
 
-test('a lock file that was only deleted is written again', async () => {
+test('the heartbeat recreates a deleted lock file', async () => {
   const onLost = vi.fn()
   await using _lock = await acquire({ heartbeatMs: 20, onLost })
   await rm(file)
   await expect.poll(() => readdir(temp.path)).toEqual(['lock'])
-  await expect(acquire()).rejects.toEqual(refusal)
+  await expect(acquire()).rejects.toEqual(inUseError)
   expect(onLost).not.toHaveBeenCalled()
 })
 
-test('a lock that came with a copied folder is free 45 seconds after its last heartbeat', async () => {
+test('a lock file in a copied directory expires 45 seconds after its last heartbeat', async () => {
   await using child = await startChild(temp.path, 'hold')
   expect(child.firstLine).toBe('open')
   await using copy = await makeTempFolder()

@@ -6,27 +6,27 @@ import { makeTempFolder } from './temp-folder.ts'
 
 const MIB = 1024 * 1024
 
-/** The disk tells an error of late writing once, to whoever syncs next: it must not be lost with an early sync. */
+/** The disk reports a delayed write error only once, to the next sync. An early sync must not lose that error. */
 test.each(['sync', 'write'] as const)(
-  'an error of the disk at an early %s is told, and nothing is published',
+  'a disk error in a background %s is thrown, and the file is not committed',
   async (step) => {
-    await using folder = await makeTempFolder()
-    await using file = await GrowingFile.open(new DurableDirectories(folder.path))
+    await using directory = await makeTempFolder()
+    await using file = await GrowingFile.open(new DurableDirectories(directory.path))
     using spy = vi.spyOn(TempFile.prototype, step).mockRejectedValueOnce(new Error('EIO'))
     const fill = async (): Promise<void> => {
       for (let block = 0; block < 18; block++) await file.append(Buffer.alloc(MIB, block))
-      await file.publish(`${folder.path}/blobs/whole`, 0o444)
+      await file.publish(`${directory.path}/blobs/whole`, 0o444)
     }
     await expect(fill()).rejects.toThrow('EIO')
     expect(spy).toHaveBeenCalled()
-    await expect(file.publish(`${folder.path}/blobs/whole`, 0o444)).rejects.toThrow()
+    await expect(file.publish(`${directory.path}/blobs/whole`, 0o444)).rejects.toThrow()
   },
 )
 
 test('a large file is synced while it grows, one sync at a time', async () => {
-  await using folder = await makeTempFolder()
-  await using first = await GrowingFile.open(new DurableDirectories(folder.path))
-  await using second = await GrowingFile.open(new DurableDirectories(folder.path))
+  await using directory = await makeTempFolder()
+  await using first = await GrowingFile.open(new DurableDirectories(directory.path))
+  await using second = await GrowingFile.open(new DurableDirectories(directory.path))
   let running = 0
   let most = 0
   let syncs = 0
@@ -39,7 +39,7 @@ test('a large file is synced while it grows, one sync at a time', async () => {
   for (let block = 0; block < 40; block++) {
     await Promise.all([first, second].map((file) => file.append(Buffer.alloc(MIB))))
   }
-  for (const file of [first, second]) await file.publish(`${folder.path}/blobs/${file === first}`, 0o444)
+  for (const file of [first, second]) await file.publish(`${directory.path}/blobs/${file === first}`, 0o444)
   expect(most).toBe(1)
   expect(syncs).toBeGreaterThan(1)
 })

@@ -17,7 +17,7 @@ beforeEach(() => {
   store = new HoldingBlobStore(blobs, holds)
 })
 
-test('a blob is held until its last reader closes it', async () => {
+test('a blob is protected from deletion until its last reader closes it', async () => {
   await store.put(bytes)
   expect(holds.isHeld(digest)).toBe(false)
   const first = await store.open(digest)
@@ -29,7 +29,7 @@ test('a blob is held until its last reader closes it', async () => {
   expect(holds.isHeld(digest)).toBe(false)
 })
 
-test('a local file holds its blob until it is disposed of', async () => {
+test('localFile protects a blob from deletion until the result is disposed of', async () => {
   await store.put(bytes)
   await using file = await store.localFile(digest)
   expect([file === undefined, holds.isHeld(digest)]).toEqual([false, true])
@@ -37,7 +37,7 @@ test('a local file holds its blob until it is disposed of', async () => {
   expect(holds.isHeld(digest)).toBe(false)
 })
 
-test('missing blobs, and those that cannot be opened, are not held', async () => {
+test('opening a missing or unreadable blob does not leave it marked as in use', async () => {
   await store.open(digest)
   await store.localFile(digest)
   await store.read(digest)
@@ -50,7 +50,7 @@ test('missing blobs, and those that cannot be opened, are not held', async () =>
   expect(holds.isHeld(digest)).toBe(false)
 })
 
-test('a new blob is held until it and all its followers are disposed of', async () => {
+test('a new blob is protected from deletion until its writer and all its readers are disposed of', async () => {
   const incoming = await store.create()
   await incoming.append(bytes)
   const follower = incoming.follow()

@@ -1,4 +1,7 @@
-/** A process that appends numbers for ever, a few at a time, and prints each one that is durable: `journal-child.ts FOLDER`. */
+/**
+ * A process that appends numbers to a journal forever, a few at a time, and prints each number once it is durable:
+ * `journal-child.ts DIRECTORY`.
+ */
 import { silentLog } from '../../../src/base/log.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 

@@ -7,46 +7,46 @@ import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof makeTempFolder>>
 let lines: { level: number; msg: string; failures: number }[]
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
+  directory = await makeTempFolder()
   lines = []
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => directory[Symbol.asyncDispose]())
 
 function openCache(maxCharacters?: number): KeyvMetadataCache {
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  const store = new MetadataFiles(new DurableDirectories(folder.path))
+  const store = new MetadataFiles(new DurableDirectories(directory.path))
   return new KeyvMetadataCache({ store, log, ...(maxCharacters === undefined ? {} : { maxCharacters }) })
 }
 
 async function entryFile(): Promise<string> {
-  const names = await readdir(join(folder.path, 'metadata'), { recursive: true })
-  return join(folder.path, 'metadata', names.find((name) => name.endsWith('.json')) ?? 'none')
+  const names = await readdir(join(directory.path, 'metadata'), { recursive: true })
+  return join(directory.path, 'metadata', names.find((name) => name.endsWith('.json')) ?? 'none')
 }
 
-test('entries survive a restart, in readable files', async () => {
+test('metadata cache entries are stored as JSON files, and survive a restart', async () => {
   await openCache().set('key', { versions: ['1.0.0'] })
   expect(await openCache().get('key')).toEqual({ versions: ['1.0.0'] })
   expect(JSON.parse(await readFile(await entryFile(), 'utf8'))).toEqual({
     key: 'key',
     value: { value: { versions: ['1.0.0'] } },
   })
-  expect(await readdir(join(folder.path, 'tmp'))).toEqual([])
+  expect(await readdir(join(directory.path, 'tmp'))).toEqual([])
 })
 
-test('a hot entry needs no file', async () => {
+test('a recently used entry is served from memory, even if its file is deleted', async () => {
   const cache = openCache()
   await cache.set('key', 1)
-  await rm(join(folder.path, 'metadata'), { recursive: true })
+  await rm(join(directory.path, 'metadata'), { recursive: true })
   expect(await cache.get('key')).toBe(1)
   expect(await openCache().get('key')).toBeUndefined()
 })
 
 test.each(['', '{"key"', 'null', '{"key":"other","value":{"value":1}}', '{"key":"key"}'])(
-  'a file that holds %j is a miss without noise',
+  'an invalid cache file with %j counts as a miss, and logs nothing',
   async (text) => {
     await openCache().set('key', 1)
     await writeFile(await entryFile(), text)
@@ -59,7 +59,7 @@ test.each(['', '{"key"', 'null', '{"key":"other","value":{"value":1}}', '{"key":
 )
 
 test('a failing store counts as a miss, is logged once, and recent entries stay in memory', async () => {
-  await writeFile(join(folder.path, 'metadata'), 'a file in the way')
+  await writeFile(join(directory.path, 'metadata'), 'a file in the way')
   const cache = openCache()
   for (let i = 0; i < 20; i += 1) await cache.set(`key ${i}`, i)
   expect(await cache.get('key 7')).toBe(7)
@@ -69,7 +69,7 @@ test('a failing store counts as a miss, is logged once, and recent entries stay 
   expect(lines).toEqual([expect.objectContaining({ level: 40 })])
 })
 
-test('an unreadable entry is a miss', async () => {
+test('an unreadable cache file counts as a miss, and logs a warning', async () => {
   await openCache().set('key', 1)
   const file = await entryFile()
   await rm(file)
@@ -78,7 +78,7 @@ test('an unreadable entry is a miss', async () => {
   expect(lines).toEqual([expect.objectContaining({ level: 40 })])
 })
 
-test('callers cannot change the values of others', async () => {
+test('cached values are deeply frozen, so callers cannot modify them', async () => {
   const cache = openCache()
   await cache.set('key', { list: [{ a: 1 }] })
   for (const value of [await cache.get('key'), await openCache().get('key')]) {
@@ -88,11 +88,11 @@ test('callers cannot change the values of others', async () => {
   }
 })
 
-test('memory is bounded, and all entries are on disk', async () => {
+test('the metadata cache keeps only as many entries in memory as its size limit allows', async () => {
   const cache = openCache(1000)
   for (let i = 0; i < 10; i += 1) await cache.set(`key ${i}`, 'x'.repeat(300))
   await cache.set('large', 'y'.repeat(5000))
-  await rm(join(folder.path, 'metadata'), { recursive: true })
+  await rm(join(directory.path, 'metadata'), { recursive: true })
   const hot = await Promise.all(Array.from({ length: 10 }, (_, i) => cache.get(`key ${i}`)))
   expect(hot.filter((value) => value !== undefined)).toHaveLength(3)
   expect(await cache.get('large')).toBeUndefined()
@@ -112,10 +112,10 @@ test('a slow read does not restore a replaced or deleted entry', async () => {
   expect(await other.get('key')).toBeUndefined()
 })
 
-test('values that are not JSON are dropped', async () => {
+test('a value that cannot be serialized as JSON is not cached', async () => {
   const cache = openCache()
-  const circle: { self?: unknown } = {}
-  circle.self = circle
-  await cache.set('key', circle)
+  const circular: { self?: unknown } = {}
+  circular.self = circular
+  await cache.set('key', circular)
   expect(await cache.get('key')).toBeUndefined()
 })

@@ -5,46 +5,46 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { pruneQuarantine } from '../../../src/server/store/disk/quarantine.ts'
 
-let folder: string
+let directory: string
 beforeEach(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-quarantine-'))
+  directory = await mkdtemp(join(tmpdir(), 'test-quarantine-'))
 })
-afterEach(() => rm(folder, { recursive: true, force: true }))
+afterEach(() => rm(directory, { recursive: true, force: true }))
 
-/** One after the other, so that their order is known; `records/` as damaged records are. */
+/** Writes files one at a time, so that their order is known. Every other file goes into `records/`. */
 async function fill(...sizes: number[]): Promise<void> {
-  await mkdir(join(folder, 'records'))
+  await mkdir(join(directory, 'records'))
   for (const [index, size] of sizes.entries()) {
-    await writeFile(join(folder, index % 2 === 0 ? String(index) : `records/${index}`), Buffer.alloc(size))
+    await writeFile(join(directory, index % 2 === 0 ? String(index) : `records/${index}`), Buffer.alloc(size))
     await delay(15)
   }
 }
 
 async function left(): Promise<string[]> {
-  const entries = await readdir(folder, { recursive: true, withFileTypes: true })
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true })
   return entries
     .filter((entry) => entry.isFile())
     .map(({ name }) => name)
     .sort()
 }
 
-it('keeps what fits', async () => {
+it('pruning the quarantine keeps all files if they are within the limits', async () => {
   await fill(10, 10)
-  await pruneQuarantine(folder, { maxFiles: 2, maxBytes: 20 })
+  await pruneQuarantine(directory, { maxFiles: 2, maxBytes: 20 })
   expect(await left()).toEqual(['0', '1'])
 })
 
-it('deletes the oldest files beyond a number and a size', async () => {
+it('pruning the quarantine deletes the oldest files beyond the count or size limit', async () => {
   await fill(10, 10, 10, 10)
-  await pruneQuarantine(folder, { maxFiles: 3, maxBytes: 1_000 })
+  await pruneQuarantine(directory, { maxFiles: 3, maxBytes: 1_000 })
   expect(await left()).toEqual(['1', '2', '3'])
-  await pruneQuarantine(folder, { maxFiles: 3, maxBytes: 20 })
+  await pruneQuarantine(directory, { maxFiles: 3, maxBytes: 20 })
   expect(await left()).toEqual(['2', '3'])
 })
 
-it('always keeps the newest file, however large, and accepts a missing folder', async () => {
+it('pruning the quarantine always keeps the newest file, and tolerates a missing directory', async () => {
   await fill(1, 100)
-  await pruneQuarantine(folder, { maxFiles: 10, maxBytes: 50 })
+  await pruneQuarantine(directory, { maxFiles: 10, maxBytes: 50 })
   expect(await left()).toEqual(['1'])
-  await pruneQuarantine(join(folder, 'nowhere'))
+  await pruneQuarantine(join(directory, 'nowhere'))
 })

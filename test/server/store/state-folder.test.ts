@@ -24,7 +24,7 @@ const openIt = (log = silentLog()): Promise<StateStore & AsyncDisposable> => ope
 const file = (name: string): string => join(stateDir, 'journals', `${name}.ndjson`)
 const modeOf = async (path: string): Promise<number> => (await stat(path)).mode & 0o777
 
-test('folders and files are private, even after a copy with other permissions', async () => {
+test('state files and directories are owner-only, even after a copy with looser permissions', async () => {
   await mkdir(join(stateDir, 'records'), { recursive: true, mode: 0o755 })
   await chmod(join(stateDir, 'records'), 0o755)
   {
@@ -33,8 +33,8 @@ test('folders and files are private, even after a copy with other permissions', 
     await using journal = await state.journal('j')
     await journal.append(1)
   }
-  for (const folder of ['tmp', 'records', 'records/a', 'journals']) {
-    expect(await modeOf(join(stateDir, folder)), folder).toBe(0o700)
+  for (const directory of ['tmp', 'records', 'records/a', 'journals']) {
+    expect(await modeOf(join(stateDir, directory)), directory).toBe(0o700)
   }
   for (const path of ['records/a/b.json', 'journals/j.ndjson']) expect(await modeOf(join(stateDir, path))).toBe(0o600)
   {
@@ -45,7 +45,7 @@ test('folders and files are private, even after a copy with other permissions', 
   expect(await modeOf(file('j'))).toBe(0o600)
 })
 
-test('a new state folder is private, and other contents are left alone', async () => {
+test('a new state directory is private, and reopening it clears tmp but leaves other files alone', async () => {
   await (await openIt())[Symbol.asyncDispose]()
   expect(await modeOf(stateDir)).toBe(0o700)
   await mkdir(join(stateDir, 'tls'), { mode: 0o711 })
@@ -57,7 +57,7 @@ test('a new state folder is private, and other contents are left alone', async (
   expect(await modeOf(join(stateDir, 'tls', 'ca.pem'))).toBe(0o644)
 })
 
-test('only one process uses a state folder, wherever the data folder is, until it is released', async () => {
+test('a state directory cannot be opened again until it is released', async () => {
   {
     await using _state = await openIt()
     await expect(openIt()).rejects.toMatchObject({ code: 'CONFIGURATION', fields: { key: 'stateDir' } })
@@ -66,7 +66,7 @@ test('only one process uses a state folder, wherever the data folder is, until i
   await (await openIt())[Symbol.asyncDispose]()
 })
 
-test('an incomplete last line is dropped, and the next entry starts a new line', async () => {
+test('a journal drops an incomplete last line, and starts the next entry on a new line', async () => {
   await using state = await openIt()
   {
     await using journal = await state.journal('j')
@@ -79,7 +79,7 @@ test('an incomplete last line is dropped, and the next entry starts a new line',
   expect(await readFile(file('j'), 'utf8')).toBe('{"whole":1}\n{"whole":2}\n')
 })
 
-test('damaged lines are skipped and logged once; the others are read', async () => {
+test('reading a journal skips damaged lines and logs them once', async () => {
   const lines: string[] = []
   await using state = await openIt(pino({ level: 'warn' }, { write: (line: string) => lines.push(line) }))
   await mkdir(join(stateDir, 'journals'), { recursive: true })
@@ -89,7 +89,7 @@ test('damaged lines are skipped and logged once; the others are read', async () 
   expect(lines.map((line) => JSON.parse(line))).toMatchObject([{ level: 50, lines: 3, path: file('j') }])
 })
 
-test('parallel entries share one sync, and are complete', async () => {
+test('concurrent journal appends share one fsync, and lose no entries', async () => {
   await using state = await openIt()
   await using journal = await state.journal('j')
   await journal.append('first')
@@ -121,7 +121,7 @@ test('an open journal cannot be deleted, because its users would lose entries', 
   expect(await Array.fromAsync(journal.read())).toEqual([1])
 })
 
-test('a state folder that cannot be written is an error in one line, with the path and the remedy', async () => {
+test('an unwritable state directory causes a one-line error with the path and a remedy', async () => {
   await writeFile(join(temp.path, 'deep'), 'a file where a folder should be')
   await expect(openIt()).rejects.toMatchObject({
     code: 'CONFIGURATION',
@@ -132,7 +132,7 @@ test('a state folder that cannot be written is an error in one line, with the pa
   })
 })
 
-test('after kill -9, every appended entry is there, in order and complete', async () => {
+test('after kill -9, the journal has every acknowledged entry, in order', async () => {
   const script = fileURLToPath(new URL('journal-child.ts', import.meta.url))
   let before = 0
   for (const killAfter of [1, 20, 57, 200]) {

@@ -7,11 +7,11 @@ const failure = (code: string, errno: number): Error => Object.assign(new Error(
 
 test.each([
   ['ENOSPC', constants.errno.ENOSPC, 'STORAGE_FULL', 'the disk is full'],
-  // What Node gives for a reached quota.
+  // How Node.js reports an exceeded quota.
   ['Unknown system error -122', constants.errno.EDQUOT, 'STORAGE_FULL', 'the quota is used up'],
   ['EIO', constants.errno.EIO, 'STORAGE_FAILED', 'EIO'],
   ['EACCES', constants.errno.EACCES, 'STORAGE_FAILED', 'EACCES'],
-])('%s is told as what it is, with operation and path', (code, errno, expected, why) => {
+])('the system error %s becomes a storage error with the operation, path and reason', (code, errno, expected, why) => {
   const cause = failure(code, errno)
   const error = storageError('write', '/data/x', cause)
   expect(error).toMatchObject({
@@ -22,7 +22,7 @@ test.each([
   expect(error.cause).toBe(cause)
 })
 
-test('a MirrorError passes through', () => {
+test('storageError returns an existing MirrorError unchanged', () => {
   const error = new MirrorError('STORAGE_FULL', 'full', { operation: 'write' })
   expect(storageError('commit', '/data/x', error)).toBe(error)
 })

@@ -7,7 +7,7 @@ import { LINUX, NET, WIDGET } from '../fleet/fleet-fixture.ts'
 
 /**
  * Has two files for each release. `NAME.tar.gz` is what the release wrote: `data/`, and `bucket/` with a file for each
- * object. `NAME.json` is a {@link Recording}.
+ * object. `NAME.json` is a {@link RecordedMirrorRelease}.
  */
 export const RELEASES = fileURLToPath(new URL('releases', import.meta.url))
 
@@ -30,9 +30,9 @@ type Served = Awaited<ReturnType<typeof readServed>>
  */
 export async function readServed(mirror: TestMirror) {
   const get = async (path: string): Promise<Answer> => {
-    const answer = await mirror.ask(path)
-    if (answer.status >= 300) throw new Error(`${path}: ${answer.status} ${answer.body}`)
-    return answer
+    const response = await mirror.ask(path)
+    if (response.status >= 300) throw new Error(`${path}: ${response.status} ${response.body}`)
+    return response
   }
   const digestOf = async (link: unknown, from: string): Promise<string> => {
     const { pathname, search } = new URL(String(link), new URL(from, mirror.url))

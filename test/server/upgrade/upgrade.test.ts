@@ -24,67 +24,70 @@ const cases = globSync('*.json', { cwd: RELEASES }).flatMap((file) => {
   return YEARS_LATER.map((years) => ({ release: basename(file, '.json'), years, recording }))
 })
 
-describe.each(cases)('what release $release stored, $years years from now', ({ release, years, recording }) => {
-  const now = (): number => Date.now() + years * YEAR_MS
-  const hasGit = recording.hasGit && hasPrograms('git')
+describe.each(cases)(
+  'data written by release $release, opened $years years from now',
+  ({ release, years, recording }) => {
+    const now = (): number => Date.now() + years * YEAR_MS
+    const hasGit = recording.hasGit && hasPrograms('git')
 
-  /** Unpacks the recording into the directory of a new stage, whose origin has published nothing. */
-  async function openStage(): Promise<GitStage> {
-    const stage = await GitStage.open()
-    execFileSync('tar', ['--no-same-owner', '-xzf', join(RELEASES, `${release}.tar.gz`)], { cwd: stage.folder.path })
-    return stage
-  }
-
-  function optionsFor(stage: GitStage, mode: 'online' | 'sealed') {
-    return { ...stage.options({ mode, ...(hasGit ? {} : { git: undefined }) }), now }
-  }
-
-  async function expectGitTag(stage: GitStage, mirror: TestMirror): Promise<void> {
-    if (hasGit) expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe(TAGGED_TEXT)
-  }
-
-  test('a sealed mirror serves the data directory, lists it, and finds it intact', async () => {
-    await using stage = await openStage()
-    await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), folder: stage.folder.path })
-    expect(await readServed(mirror)).toEqual(recording.data)
-    await expectGitTag(stage, mirror)
-    expect(await cachedAt(mirror)).toEqual([`${WIDGET} 1.0.0 ${LINUX}`, `${NET} 1.0.0`])
-    const verified = await jobEnd(mirror, (await operate(mirror, 'POST /verify', {})).id)
-    expect(verified.progress.total).toBeGreaterThanOrEqual(2)
-    expect(verified).toMatchObject({ state: 'done', outcomes: { done: verified.progress.total } })
-  })
-
-  test('the first copy still wins when the origin publishes other files under the same versions', async () => {
-    await using stage = await openStage()
-    await stage.origin.publish({ provider: WIDGET, version: '1.0.0', platforms: [LINUX], archiveBytes: 5_000 })
-    publishNet(stage.origin, '1.0.0', '# replaced')
-    if (hasGit) await stage.publish('net', { 'main.tf': '# replaced' })
-    await using mirror = await startMirror({ ...optionsFor(stage, 'online'), folder: stage.folder.path })
-    const body = { address: `${HOST}/${WIDGET}`, version: '1.0.0' }
-    expect((await askAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
-    expect(await readServed(mirror)).toEqual(recording.data)
-    await expectGitTag(stage, mirror)
-  })
-
-  if (recording.bucket === undefined) return
-
-  test('a new, sealed replica serves the bucket', async () => {
-    await using stage = await openStage()
-    const objects = createMemoryS3(BUCKET)
-    // A fleet takes its time from the S3 server.
-    await using s3 = await serveLocally((request, response) => {
-      objects(request, response.setHeader('date', new Date(now()).toUTCString()))
-    })
-    await using fleet = await TestFleet.open(s3)
-    const directory = join(stage.folder.path, 'bucket')
-    for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
-      if (!entry.isFile()) continue
-      const file = join(entry.parentPath, entry.name)
-      const bytes = await readFile(file)
-      await fleet.bucket.upload(relative(directory, file), { size: bytes.length, read: () => Readable.from([bytes]) })
+    /** Unpacks the recording into the directory of a new stage, whose origin has published nothing. */
+    async function openStage(): Promise<GitStage> {
+      const stage = await GitStage.open()
+      execFileSync('tar', ['--no-same-owner', '-xzf', join(RELEASES, `${release}.tar.gz`)], { cwd: stage.folder.path })
+      return stage
     }
-    const replica = await fleet.start(optionsFor(stage, 'sealed'))
-    await expect.poll(() => readServed(replica)).toEqual(recording.bucket)
-    await expectGitTag(stage, replica)
-  })
-})
+
+    function optionsFor(stage: GitStage, mode: 'online' | 'sealed') {
+      return { ...stage.options({ mode, ...(hasGit ? {} : { git: undefined }) }), now }
+    }
+
+    async function expectGitTag(stage: GitStage, mirror: TestMirror): Promise<void> {
+      if (hasGit) expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe(TAGGED_TEXT)
+    }
+
+    test("a sealed mirror serves, lists and verifies an older release's data directory", async () => {
+      await using stage = await openStage()
+      await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), folder: stage.folder.path })
+      expect(await readServed(mirror)).toEqual(recording.data)
+      await expectGitTag(stage, mirror)
+      expect(await cachedAt(mirror)).toEqual([`${WIDGET} 1.0.0 ${LINUX}`, `${NET} 1.0.0`])
+      const verified = await jobEnd(mirror, (await operate(mirror, 'POST /verify', {})).id)
+      expect(verified.progress.total).toBeGreaterThanOrEqual(2)
+      expect(verified).toMatchObject({ state: 'done', outcomes: { done: verified.progress.total } })
+    })
+
+    test('versions cached by an older release stay frozen when the origin republishes them', async () => {
+      await using stage = await openStage()
+      await stage.origin.publish({ provider: WIDGET, version: '1.0.0', platforms: [LINUX], archiveBytes: 5_000 })
+      publishNet(stage.origin, '1.0.0', '# replaced')
+      if (hasGit) await stage.publish('net', { 'main.tf': '# replaced' })
+      await using mirror = await startMirror({ ...optionsFor(stage, 'online'), folder: stage.folder.path })
+      const body = { address: `${HOST}/${WIDGET}`, version: '1.0.0' }
+      expect((await askAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
+      expect(await readServed(mirror)).toEqual(recording.data)
+      await expectGitTag(stage, mirror)
+    })
+
+    if (recording.bucket === undefined) return
+
+    test('a new sealed replica serves a bucket written by an older release', async () => {
+      await using stage = await openStage()
+      const objects = createMemoryS3(BUCKET)
+      // A fleet takes its time from the S3 server.
+      await using s3 = await serveLocally((request, response) => {
+        objects(request, response.setHeader('date', new Date(now()).toUTCString()))
+      })
+      await using fleet = await TestFleet.open(s3)
+      const directory = join(stage.folder.path, 'bucket')
+      for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
+        if (!entry.isFile()) continue
+        const file = join(entry.parentPath, entry.name)
+        const bytes = await readFile(file)
+        await fleet.bucket.upload(relative(directory, file), { size: bytes.length, read: () => Readable.from([bytes]) })
+      }
+      const replica = await fleet.start(optionsFor(stage, 'sealed'))
+      await expect.poll(() => readServed(replica)).toEqual(recording.bucket)
+      await expectGitTag(stage, replica)
+    })
+  },
+)

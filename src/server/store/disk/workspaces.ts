@@ -5,7 +5,7 @@ import { storageError, withStorageErrors } from '../../../base/files/storage-err
 
 const PREFIX = 'work-'
 
-/** True for the name of a directory that `TempWorkspaceFactory` created. */
+/** True for the name of a directory that `DiskTempWorkspaceFactory` created. */
 export function isWorkspaceName(name: string): boolean {
   return name.startsWith(PREFIX)
 }

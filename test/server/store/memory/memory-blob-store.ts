@@ -12,7 +12,7 @@ import type {
 } from '../../../../src/server/store/blob-store.ts'
 import { sha256 } from '../../../../src/server/store/digest.ts'
 
-interface Held {
+interface StoredBlob {
   readonly bytes: Buffer
   readonly storedAt: number
   readonly fingerprint: string
@@ -20,8 +20,8 @@ interface Held {
 
 /** Blobs in memory, for tests. */
 export class MemoryBlobStore implements BlobStore {
-  readonly #blobs = new Map<string, Held>()
-  readonly #aside = new Map<string, Held>()
+  readonly #blobs = new Map<string, StoredBlob>()
+  readonly #quarantined = new Map<string, StoredBlob>()
   #writes = 0
 
   async create(): Promise<IncomingBlob> {
@@ -42,28 +42,28 @@ export class MemoryBlobStore implements BlobStore {
   }
 
   async stat(digest: string): Promise<BlobStat | undefined> {
-    const held = this.#blobs.get(digest)
-    return held && statOf(digest, held)
+    const stored = this.#blobs.get(digest)
+    return stored && statOf(digest, stored)
   }
 
   async open(digest: string): Promise<OpenBlob | undefined> {
-    const held = this.#blobs.get(digest)
-    return held && new MemoryOpenBlob(statOf(digest, held), held.bytes)
+    const stored = this.#blobs.get(digest)
+    return stored && new MemoryOpenBlob(statOf(digest, stored), stored.bytes)
   }
 
   async read(digest: string): Promise<Buffer | undefined> {
-    const held = this.#blobs.get(digest)
-    return held && Buffer.from(held.bytes)
+    const stored = this.#blobs.get(digest)
+    return stored && Buffer.from(stored.bytes)
   }
 
   async localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined> {
-    const held = this.#blobs.get(digest)
-    if (held === undefined) return undefined
-    const folder = await mkdtemp(join(tmpdir(), 'blob-'))
-    const path = join(folder, digest)
-    const remove = () => rm(folder, { recursive: true, force: true })
+    const stored = this.#blobs.get(digest)
+    if (stored === undefined) return undefined
+    const directory = await mkdtemp(join(tmpdir(), 'blob-'))
+    const path = join(directory, digest)
+    const remove = () => rm(directory, { recursive: true, force: true })
     try {
-      await writeFile(path, held.bytes)
+      await writeFile(path, stored.bytes)
     } catch (error) {
       await remove()
       throw new MirrorError('STORAGE_FAILED', `Cannot write ${path}.`, { operation: 'write' }, error)
@@ -72,8 +72,8 @@ export class MemoryBlobStore implements BlobStore {
   }
 
   async setAside(digest: string): Promise<void> {
-    const held = this.#blobs.get(digest)
-    if (held !== undefined) this.#aside.set(digest, held)
+    const stored = this.#blobs.get(digest)
+    if (stored !== undefined) this.#quarantined.set(digest, stored)
     this.#blobs.delete(digest)
   }
 
@@ -82,11 +82,11 @@ export class MemoryBlobStore implements BlobStore {
   }
 
   async *list(prefix = ''): AsyncIterable<BlobStat> {
-    for (const [digest, held] of [...this.#blobs]) if (digest.startsWith(prefix)) yield statOf(digest, held)
+    for (const [digest, stored] of [...this.#blobs]) if (digest.startsWith(prefix)) yield statOf(digest, stored)
   }
 }
 
-function statOf(digest: string, { bytes, storedAt, fingerprint }: Held): BlobStat {
+function statOf(digest: string, { bytes, storedAt, fingerprint }: StoredBlob): BlobStat {
   return { digest, size: bytes.length, diskBytes: bytes.length, modifiedAt: storedAt, fingerprint }
 }
 
@@ -116,16 +116,16 @@ class MemoryOpenBlob implements OpenBlob {
 }
 
 class MemoryIncomingBlob implements IncomingBlob {
-  readonly #keep: (bytes: Buffer) => Promise<BlobStat>
+  readonly #save: (bytes: Buffer) => Promise<BlobStat>
   #parts: Buffer[] = []
   #size = 0
   #hash = createHash('sha256')
   #digest: string | undefined
-  #kept: BlobStat | undefined
+  #committed: BlobStat | undefined
   #disposed = false
 
-  constructor(keep: (bytes: Buffer) => Promise<BlobStat>) {
-    this.#keep = keep
+  constructor(save: (bytes: Buffer) => Promise<BlobStat>) {
+    this.#save = save
   }
 
   get size(): number {
@@ -143,7 +143,7 @@ class MemoryIncomingBlob implements IncomingBlob {
   }
 
   async restart(): Promise<void> {
-    if (this.#kept !== undefined || this.#disposed) throw closedError('restart')
+    if (this.#committed !== undefined || this.#disposed) throw closedError('restart')
     this.#hash = createHash('sha256')
     this.#digest = undefined
     this.#parts = []
@@ -151,7 +151,7 @@ class MemoryIncomingBlob implements IncomingBlob {
   }
 
   follow(): BlobReader {
-    if (this.#kept !== undefined || this.#disposed) throw closedError('follow')
+    if (this.#committed !== undefined || this.#disposed) throw closedError('follow')
     return new MemoryFollower(this.#parts)
   }
 
@@ -161,12 +161,12 @@ class MemoryIncomingBlob implements IncomingBlob {
   }
 
   async commit(): Promise<BlobStat> {
-    if (this.#kept !== undefined) return this.#kept
+    if (this.#committed !== undefined) return this.#committed
     if (this.#disposed) throw closedError('commit')
     this.digest()
-    this.#kept = await this.#keep(Buffer.concat(this.#parts))
+    this.#committed = await this.#save(Buffer.concat(this.#parts))
     this.#parts = []
-    return this.#kept
+    return this.#committed
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -175,7 +175,7 @@ class MemoryIncomingBlob implements IncomingBlob {
   }
 }
 
-/** Reads the parts of one start; a restart puts another list in their place. */
+/** Reads the chunks of one attempt. A restart gives the blob a new list, which this reader does not see. */
 class MemoryFollower implements BlobReader {
   #parts: readonly Buffer[] | undefined
 

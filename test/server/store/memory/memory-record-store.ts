@@ -1,7 +1,7 @@
 import { assertRecordKey, assertRecordName } from '../../../../src/server/store/record-name.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
 
-/** Records in memory, for tests. What is put is copied, as if it went through a file. */
+/** Records in memory, for tests. Documents are copied, as if they went through a file. */
 export class MemoryRecordStore implements RecordStore {
   readonly #texts = new Map<string, string>()
 

@@ -4,7 +4,7 @@ import type { RecordStore } from '../../../../src/server/store/record-store.ts'
 import { assertJournalName, type StateStore } from '../../../../src/server/store/state-store.ts'
 import { MemoryRecordStore } from './memory-record-store.ts'
 
-/** State in memory, for tests. What is appended is copied, as if it went through a file. */
+/** State in memory, for tests. Entries are copied, as if they went through a file. */
 export class MemoryStateStore implements StateStore {
   readonly records: RecordStore = new MemoryRecordStore()
   readonly #lines = new Map<string, string[]>()
