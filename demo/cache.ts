@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { ArchiveRecord, Release } from '../src/server/mirror/providers/release-record.ts'
 import { listPaths } from './paths.ts'
 
-/** Reads what the mirror keeps in its data folder, as its own records tell it. */
+/** Reads the records and blobs in the mirror's data directory. */
 export class Cache {
   readonly #dataDir: string
 
@@ -17,7 +17,7 @@ export class Cache {
     return texts.map((text) => ArchiveRecord.parse(JSON.parse(text)))
   }
 
-  /** The records of all releases: what the origin said about a version, and who signed it. */
+  /** The records of all releases, with the origin's metadata and the signer. */
   async releases(): Promise<Release[]> {
     const texts = await this.#readAll('records/providers/*/*/*/versions/*/release.json')
     return texts.map((text) => Release.parse(JSON.parse(text)))

@@ -5,7 +5,7 @@ import type { Mirror } from './mirror.ts'
 import type { Origin } from './origin.ts'
 import type { Screen } from './screen.ts'
 
-/** All that takes part. */
+/** The processes and resources that every step of the demo uses. */
 export interface Cast {
   readonly screen: Screen
   readonly folder: DemoFolder

@@ -3,19 +3,19 @@ import { stripVTControlCharacters } from 'node:util'
 import type { Client, Installation, InstallOptions } from './client.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
-/** No run of the CLI takes longer here, in milliseconds. */
-const LIMIT_MS = 60_000
+/** The timeout for one run of the CLI. */
+const TIMEOUT_MS = 60_000
 
 /** How the CLI reaches the mirror. */
 export interface CliOptions {
   /** Path of `terraform` or `tofu`. */
   readonly program: string
-  /** Without a trace of the user's own settings. */
+  /** Contains none of the user's own settings. */
   readonly env: NodeJS.ProcessEnv
   readonly cliConfigFile: string
   readonly caBundleFile: string
   readonly signal: AbortSignal
-  /** A path as the shown commands write it. */
+  /** Shortens a path for the commands on the screen. */
   readonly shorten: (path: string) => string
 }
 
@@ -29,15 +29,15 @@ export async function createCliClient(options: CliOptions): Promise<Client> {
   const version = await run(['version', '-json'], '/')
   if (version.code !== 0) throw new Error(`${program} does not run:\n${version.lines.join('\n')}`)
   const { terraform_version: number } = JSON.parse(version.lines.join('')) as { terraform_version: string }
-  const words = ({ upgrade }: InstallOptions): string[] => ['init', ...(upgrade ? ['-upgrade'] : [])]
+  const initArgs = ({ upgrade }: InstallOptions): string[] => ['init', ...(upgrade ? ['-upgrade'] : [])]
 
   return {
     program: command,
     name: `${command === 'tofu' ? 'OpenTofu' : 'Terraform'} ${number}`,
     setUp: `export TF_CLI_CONFIG_FILE=${shorten(options.cliConfigFile)} SSL_CERT_FILE=${shorten(options.caBundleFile)}`,
-    command: (install) => `${command} ${words(install).join(' ')}`,
-    async install(folder, install): Promise<Installation> {
-      const { code, lines } = await run(words(install), folder)
+    command: (install) => `${command} ${initArgs(install).join(' ')}`,
+    async install(directory, install): Promise<Installation> {
+      const { code, lines } = await run(initArgs(install), directory)
       return { ok: code === 0, transcript: lines.filter(isAboutProviders) }
     },
   }
@@ -53,11 +53,11 @@ async function runProgram(
   for (const stream of [child.child.stdout, child.child.stderr]) {
     child.readLines(stream, (line) => lines.push(stripVTControlCharacters(line).trimEnd()))
   }
-  const code = await unlessAborted(child.ended, AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]))
+  const code = await unlessAborted(child.ended, AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]))
   return { code, lines }
 }
 
-/** Leaves out what `init` says of lock files, backends and the next steps. */
+/** False for the lines of `init` about lock files, backends and next steps. */
 function isAboutProviders(line: string): boolean {
   return /^- |^│ (Error: |.*\b(error|installing|bad response|returned from)\b)|^│ .*:\d+: /i.test(line)
 }

@@ -4,17 +4,16 @@ import { readFile, stat } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { listPaths } from './paths.ts'
 
-/** A provider that is required: its address, and a version constraint. */
+/** A provider's address and version constraint. */
 export interface Requirement {
   readonly name: string
   readonly source: string
   readonly version: string
 }
 
-/** How an installation ended, and what the client said. */
 export interface Installation {
   readonly ok: boolean
-  /** Its own words, or the requests that it sent and their answers. */
+  /** The CLI's output, or the requests that the client sent and their responses. */
   readonly transcript: readonly string[]
 }
 
@@ -26,10 +25,13 @@ export interface Client {
   readonly name: string
   /** What a user would type into a fresh shell first. */
   readonly setUp: string
-  /** What a user would type then, in the folder of the configuration, to do as `install` does. */
+  /** The command that a user would type in the configuration's directory to get the same effect as `install`. */
   command(options: InstallOptions): string | undefined
-  /** Installs what `folder` requires. A refusal is a result, not an error. @throws the signal's reason */
-  install(folder: string, options: InstallOptions): Promise<Installation>
+  /**
+   * Installs the providers that `directory` requires. A rejected download is a result, not an error.
+   * @throws the signal's reason
+   */
+  install(directory: string, options: InstallOptions): Promise<Installation>
 }
 
 /** `upgrade`: look for newer versions than the lock file has. */
@@ -37,19 +39,18 @@ export interface InstallOptions {
   readonly upgrade: boolean
 }
 
-/** Folder below that of the configuration where clients put providers, as HOST/NAMESPACE/TYPE/VERSION/PLATFORM. */
+/** Where clients install providers, as HOST/NAMESPACE/TYPE/VERSION/PLATFORM. Relative to the configuration. */
 export const INSTALL_DIR = '.terraform/providers'
 
-/** The names of the CLI's lock file and of the configuration. */
 export const LOCK_FILE = '.terraform.lock.hcl'
 export const CONFIGURATION_FILE = 'main.tf'
 
-/** Path of the first of these programs that is on the path. */
+/** The path of the first of these programs that is on the `PATH`. */
 export function findProgram(names: readonly string[], path = process.env.PATH ?? ''): string | undefined {
-  const places = names.flatMap((name) => path.split(delimiter).map((folder) => join(folder, name)))
-  return places.find((place) => {
+  const candidates = names.flatMap((name) => path.split(delimiter).map((directory) => join(directory, name)))
+  return candidates.find((candidate) => {
     try {
-      accessSync(place, constants.X_OK)
+      accessSync(candidate, constants.X_OK)
       return true
     } catch {
       return false
@@ -57,23 +58,23 @@ export function findProgram(names: readonly string[], path = process.env.PATH ??
   })
 }
 
-/** What is installed below a folder: `HOST/NAMESPACE/TYPE/VERSION/PLATFORM` to a digest of its files. */
-export async function installedIn(folder: string): Promise<Map<string, string>> {
-  const cwd = join(folder, INSTALL_DIR)
+/** Maps each installed `HOST/NAMESPACE/TYPE/VERSION/PLATFORM` to a digest of its files. */
+export async function installedIn(directory: string): Promise<Map<string, string>> {
+  const cwd = join(directory, INSTALL_DIR)
   const packages = new Map<string, string>()
-  for (const place of await listPaths('*/*/*/*/*', cwd)) {
+  for (const packageDir of await listPaths('*/*/*/*/*', cwd)) {
     const hash = createHash('sha256')
-    for (const path of await listPaths('**', join(cwd, place))) {
-      const file = join(cwd, place, path)
+    for (const path of await listPaths('**', join(cwd, packageDir))) {
+      const file = join(cwd, packageDir, path)
       if ((await stat(file)).isFile()) hash.update(`${path}\n`).update(await readFile(file))
     }
-    packages.set(place, hash.digest('hex'))
+    packages.set(packageDir, hash.digest('hex'))
   }
   return packages
 }
 
-/** All hashes of a lock file, as they stand there. */
-export async function hashesLockedIn(folder: string): Promise<string[]> {
-  const text = await readFile(join(folder, LOCK_FILE), 'utf8').catch(() => '')
+/** All `h1:` and `zh:` hashes in the directory's lock file. */
+export async function hashesLockedIn(directory: string): Promise<string[]> {
+  const text = await readFile(join(directory, LOCK_FILE), 'utf8').catch(() => '')
   return [...text.matchAll(/"((?:h1|zh):[^"]+)"/g)].map(([, hash = '']) => hash)
 }

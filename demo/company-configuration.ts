@@ -7,7 +7,7 @@ import { daysAgo } from './company-releases.ts'
 
 export const MINIMUM_AGE_DAYS = 3
 
-interface Surroundings {
+interface CompanySetup {
   readonly origin: TestOrigin
   readonly site: ReleaseSite
   readonly callers: readonly Caller[]
@@ -15,10 +15,10 @@ interface Surroundings {
 }
 
 /** The configuration of the company's mirror. */
-export function configure({ origin, site, callers, hasGit }: Surroundings, tokenOf: (name: string) => string) {
+export function configure({ origin, site, callers, hasGit }: CompanySetup, getToken: (name: string) => string) {
   const token = (name: string, settings: object, validForDays?: number) => ({
     [name]: {
-      sha256: hash('sha256', tokenOf(name)),
+      sha256: hash('sha256', getToken(name)),
       ...(validForDays && { expires: daysAgo(-validForDays).toISOString().slice(0, 10) }),
       ...settings,
     },

@@ -1,8 +1,8 @@
 import { askAdmin } from '../test/fixtures/admin-client.ts'
 import type { LocalMirror } from '../test/fixtures/mirror-fixture.ts'
 
-/** What an operator or a job asked of the admin API, and which status that gets. */
-interface Act {
+/** An admin API request by an operator or a job, and its expected status. */
+interface AdminAction {
   /** How much of the history has passed by then, from 0 to 1. */
   readonly at: number
   readonly who: string
@@ -11,11 +11,11 @@ interface Act {
   readonly status: number
 }
 
-const pin = (at: number, who: string, set: string, items: string[]): Act => {
+const pin = (at: number, who: string, set: string, items: string[]): AdminAction => {
   return { at, who, request: `PUT /pins/${set}`, body: { items }, status: 200 }
 }
 
-const ACTS: readonly Act[] = [
+const ADMIN_ACTIONS: readonly AdminAction[] = [
   pin(0.1, 'oncall', 'disaster-recovery', ['hashicorp/random', 'terraform-aws-modules/vpc/aws']),
   pin(0.2, 'oncall', 'migration', ['hashicorp/aws 5.100.0']),
   { at: 0.35, who: 'oncall', request: 'POST /refresh', body: { address: 'hashicorp/aws' }, status: 200 },
@@ -33,16 +33,19 @@ const ACTS: readonly Act[] = [
   },
 ]
 
-/** Returns a function that carries out what operators did up to a point of the history, from 0 to 1. This fills the audit log. */
+/**
+ * Returns a function that replays the operators' requests up to a point in the history, from 0 to 1. This fills the
+ * audit log.
+ */
 export function scheduleOperators(
   mirror: LocalMirror,
-  tokenOf: (name: string) => string,
+  getToken: (name: string) => string,
 ): (progress: number) => Promise<void> {
-  const pending = [...ACTS]
+  const pending = [...ADMIN_ACTIONS]
   return async (progress) => {
     for (const { who, request, body, status } of pending.splice(0, pending.filter(({ at }) => at <= progress).length)) {
       const [method = '', path = ''] = request.split(' ')
-      const response = await askAdmin(mirror, path, { method, body, token: tokenOf(who) })
+      const response = await askAdmin(mirror, path, { method, body, token: getToken(who) })
       if (response.status !== status) throw new Error(`the mirror answered ${request} with ${response.text}`)
     }
   }

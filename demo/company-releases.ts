@@ -25,7 +25,10 @@ export interface Stage {
   readonly signal: AbortSignal | undefined
 }
 
-/** Publishes all versions of the providers that the callers use. To save time, only archives that they download have their full size. */
+/**
+ * Publishes all versions of the providers that the callers use. To save time, only the archives that they download have
+ * their full size.
+ */
 export async function publishProviders({ origin, inHouseDir, callers, scale, signal }: Stage): Promise<void> {
   const keys: Record<string, OriginKey> = {}
   for (const [provider, { megabytes, ages }] of Object.entries(PROVIDERS)) {
@@ -41,7 +44,8 @@ export async function publishProviders({ origin, inHouseDir, callers, scale, sig
       const signed = { key: keys[namespace], signedAt: daysAgo(age) }
       const { packages } = await origin.publish({ provider, version, platforms: PLATFORMS, archiveBytes, ...signed })
       if (isInHouse)
-        for (const each of packages) await writeAged(join(inHouseDir, provider, each.filename), await each.bytes(), age)
+        for (const each of packages)
+          await writeBackdated(join(inHouseDir, provider, each.filename), await each.bytes(), age)
     }
   }
 }
@@ -53,7 +57,7 @@ export async function publishModules({ origin, inHouseDir, callers }: Stage): Pr
     const files = moduleFiles(module, version)
     if (module.startsWith(IN_HOUSE)) {
       const zip = zipSync(Object.fromEntries(Object.entries(files).map(([name, text]) => [name, Buffer.from(text)])))
-      await writeAged(join(inHouseDir, module.replace(IN_HOUSE, 'modules'), `${version}.zip`), zip, 40)
+      await writeBackdated(join(inHouseDir, module.replace(IN_HOUSE, 'modules'), `${version}.zip`), zip, 40)
     } else publishFiles(origin, module, version, files)
   }
 }
@@ -67,7 +71,7 @@ export async function publishRepository(origin: TestOrigin, opened: AsyncDisposa
   return `git::https://${GIT_HOST}/git/platform/network.git?ref=v1.4.0`
 }
 
-async function writeAged(path: string, content: Uint8Array, days: number): Promise<void> {
+async function writeBackdated(path: string, content: Uint8Array, days: number): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   await writeFile(path, content)
   await utimes(path, daysAgo(days), daysAgo(days))

@@ -1,6 +1,6 @@
-/*
- * Acme, the made-up company of `npm run demo -- --serve`. Well-known names make its mirror easy to recognize, but all files, dates and
- * signing keys are invented. Only invented publishers misbehave.
+/**
+ * Acme, the made-up company of `npm run demo -- --serve`. Well-known names make its mirror easy to recognize, but all
+ * files, dates and signing keys are invented. Only invented publishers misbehave.
  */
 
 export const REGISTRY = 'registry.terraform.io'

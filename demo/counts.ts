@@ -1,8 +1,8 @@
 import type { LogEntry } from './mirror.ts'
 import type { SeenRequest } from './origin-process.ts'
 
-/** The origin's words for what it is asked, in the order in which a mirror asks. */
-const ORIGIN_WORDS: Readonly<Record<SeenRequest['kind'], string>> = {
+/** A label for each kind of origin request, in the order in which a mirror sends them. */
+const ORIGIN_REQUEST_LABELS: Readonly<Record<SeenRequest['kind'], string>> = {
   discovery: 'discovery',
   versions: 'version list',
   download: 'download',
@@ -15,36 +15,36 @@ const ORIGIN_WORDS: Readonly<Record<SeenRequest['kind'], string>> = {
   other: 'something else',
 }
 
-/** The entries about requests of the network mirror protocol. */
+/** The log entries for requests of the network mirror protocol. */
 export function protocolRequests(entries: readonly LogEntry[]): LogEntry[] {
   return entries.filter(({ msg, provider }) => msg === 'request' && provider !== undefined)
 }
 
-/** `2 index.json, 2 VERSION.json, …`: what a client asked the mirror for. */
+/** For example, `2 index.json, 2 VERSION.json, …`. */
 export function countAsked(entries: readonly LogEntry[]): string {
-  return countWords(entries.map(wordFor))
+  return formatCounts(entries.map(getRequestLabel))
 }
 
-/** `1 discovery, 2 version list, …`: what the mirror asked the origin for. */
+/** For example, `1 discovery, 2 version list, …`. */
 export function countFetched(requests: readonly SeenRequest[]): string {
-  const kinds = Object.keys(ORIGIN_WORDS) as SeenRequest['kind'][]
+  const kinds = Object.keys(ORIGIN_REQUEST_LABELS) as SeenRequest['kind'][]
   const sorted = kinds.flatMap((kind) => requests.filter((request) => request.kind === kind))
-  return countWords(sorted.map(({ kind }) => ORIGIN_WORDS[kind]))
+  return formatCounts(sorted.map(({ kind }) => ORIGIN_REQUEST_LABELS[kind]))
 }
 
-/** `6 hit, 2 stale`: where the mirror's answers came from. */
+/** For example, `6 hit, 2 stale`. */
 export function countOutcomes(entries: readonly LogEntry[]): string {
-  return countWords(entries.map(({ outcome }) => outcome ?? 'refused'))
+  return formatCounts(entries.map(({ outcome }) => outcome ?? 'refused'))
 }
 
-function wordFor({ method, route }: LogEntry): string {
+function getRequestLabel({ method, route }: LogEntry): string {
   if (route?.endsWith('/index.json')) return 'index.json'
   if (route?.endsWith('/:version.json')) return 'VERSION.json'
   return method === 'HEAD' ? 'archive (HEAD)' : 'archive'
 }
 
-function countWords(words: readonly string[]): string {
+function formatCounts(labels: readonly string[]): string {
   const counts = new Map<string, number>()
-  for (const word of words) counts.set(word, (counts.get(word) ?? 0) + 1)
-  return [...counts].map(([word, count]) => `${count} ${word}`).join(', ')
+  for (const label of labels) counts.set(label, (counts.get(label) ?? 0) + 1)
+  return [...counts].map(([label, count]) => `${count} ${label}`).join(', ')
 }

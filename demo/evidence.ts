@@ -4,21 +4,21 @@ import type { LogEntry } from './mirror.ts'
 import type { SeenRequest } from './origin-process.ts'
 import { drawFlow, formatSize } from './picture.ts'
 
-/** Draws what one installation moved. `fetched`: the requests to the origin; undefined if it is gone. */
+/** Draws the traffic of one installation. `originRequests` is undefined if the origin has stopped. */
 export async function showFlow(
   { screen, cache, client }: Cast,
-  asked: readonly LogEntry[],
-  fetched: readonly SeenRequest[] | undefined,
+  clientRequests: readonly LogEntry[],
+  originRequests: readonly SeenRequest[] | undefined,
 ): Promise<void> {
   const archives = await cache.archives()
   screen.picture(
     drawFlow({
       client: client.program,
-      asked: asked.length,
-      gotBytes: asked.reduce((sum, { bytes = 0 }) => sum + bytes, 0),
-      fetched: fetched && {
-        requests: fetched.length,
-        archives: fetched.filter(({ kind }) => kind === 'archive').length,
+      asked: clientRequests.length,
+      gotBytes: clientRequests.reduce((sum, { bytes = 0 }) => sum + bytes, 0),
+      fetched: originRequests && {
+        requests: originRequests.length,
+        archives: originRequests.filter(({ kind }) => kind === 'archive').length,
       },
       archives: archives.length,
       cachedBytes: archives.reduce((sum, { size }) => sum + size, 0),
@@ -26,7 +26,7 @@ export async function showFlow(
   )
 }
 
-/** Shows who signed what is cached, by the mirror's records. Returns the key ids, sorted. */
+/** Shows who signed the cached archives, according to the mirror's records. Returns the sorted key IDs. */
 export async function showVerification({ screen, cache }: Cast): Promise<string[]> {
   const archives = await cache.archives()
   const signed = archives.filter(({ authentication }) => authentication.rule === 'signed-checksums')
@@ -43,13 +43,13 @@ export async function showVerification({ screen, cache }: Cast): Promise<string[
   return signers.map(({ keyId }) => keyId).toSorted()
 }
 
-/** Shows the hashes that the mirror states for this platform; returns all that it states. */
+/** Shows the hashes that the mirror lists for this platform. Returns the hashes of all platforms. */
 export async function showStatedHashes({ screen, mirror, cache }: Cast): Promise<Set<string>> {
-  const stated = new Set<string>()
+  const listed = new Set<string>()
   const lines: string[] = []
   for (const { address, version, platform } of await cache.archives()) {
     const { archives } = await mirror.versionDocument(address, version, platform)
-    for (const { hashes } of Object.values(archives)) for (const hash of hashes) stated.add(hash)
+    for (const { hashes } of Object.values(archives)) for (const hash of hashes) listed.add(hash)
     const others = Object.keys(archives).filter((each) => each !== platform)
     lines.push(
       `${shortName(address)} ${version} ${platform} (and for ${others.length} other ${others.length === 1 ? 'platform' : 'platforms'}):`,
@@ -57,10 +57,9 @@ export async function showStatedHashes({ screen, mirror, cache }: Cast): Promise
     lines.push(...(archives[platform]?.hashes ?? []).map((hash) => `  ${hash}`))
   }
   screen.facts('stated', lines)
-  return stated
+  return listed
 }
 
-/** Shows the files that the mirror keeps. */
 export async function showCache({ screen, cache }: Cast): Promise<void> {
   const [archives, blobs] = [await cache.archives(), await cache.blobs()]
   const total = blobs.reduce((sum, { size }) => sum + size, 0)

@@ -6,10 +6,10 @@ import { networkMirrorConfig } from '../test/fixtures/terraform-cli.ts'
 import { CONFIGURATION_FILE, LOCK_FILE, type Requirement } from './client.ts'
 import type { OriginFacts } from './origin-process.ts'
 
-/** The temporary folder with everything that the demo makes. Disposing of it removes it. */
+/** The temporary directory for all files of the demo. It is removed on disposal. */
 export class DemoFolder implements AsyncDisposable {
   readonly path: string
-  /** What commands call the folder. */
+  /** The shell variable that stands for the directory in the commands on the screen. */
   readonly variable = '$demo'
 
   private constructor(path: string) {
@@ -17,31 +17,31 @@ export class DemoFolder implements AsyncDisposable {
   }
 
   static async create(): Promise<DemoFolder> {
-    const folder = new DemoFolder(await mkdtemp(join(tmpdir(), 'terramirror-demo-')))
-    for (const name of ['home', 'tmp']) await mkdir(join(folder.path, name))
-    return folder
+    const directory = new DemoFolder(await mkdtemp(join(tmpdir(), 'terramirror-demo-')))
+    for (const name of ['home', 'tmp']) await mkdir(join(directory.path, name))
+    return directory
   }
 
   get dataDir(): string {
     return join(this.path, 'data')
   }
 
-  /** For every process of the demo: nothing of the user's own settings but the path to programs. */
+  /** The environment of the demo's processes. Only `PATH` is inherited from the user. */
   get env(): NodeJS.ProcessEnv {
     return {
       PATH: process.env.PATH,
       HOME: join(this.path, 'home'),
       TMPDIR: join(this.path, 'tmp'),
       CHECKPOINT_DISABLE: '1',
-      // Go reads the system's folders as well as SSL_CERT_FILE. Here the client trusts that file alone.
+      // Go reads the system's CA directories as well as SSL_CERT_FILE. This makes the client trust only that file.
       SSL_CERT_DIR: join(this.path, 'home'),
     }
   }
 
-  /** A path as the shown commands write it. */
+  /** Shortens a path for the commands on the screen. */
   readonly shorten = (path: string): string => path.replace(this.path, this.variable)
 
-  /** Writes the mirror's configuration; its path. */
+  /** Writes the mirror's configuration and returns its path. */
   async writeMirrorConfig({ host, address, caPem }: OriginFacts): Promise<string> {
     await writeFile(join(this.path, 'origin-ca.pem'), caPem)
     return this.#write(
@@ -49,7 +49,7 @@ export class DemoFolder implements AsyncDisposable {
       stringify({
         listen: { port: 0, tls: 'auto' },
         dataDir: './data',
-        // New versions shall be seen at once here; five minutes is usual.
+        // The demo must see new versions immediately. The usual value is five minutes.
         freshness: { versions: '1s' },
         log: { format: 'json' },
         origins: { [host]: { address, caFile: './origin-ca.pem' } },
@@ -57,12 +57,12 @@ export class DemoFolder implements AsyncDisposable {
     )
   }
 
-  /** Writes the CLI's configuration; its path. */
+  /** Writes the CLI configuration and returns its path. */
   writeCliConfig(mirrorUrl: string): Promise<string> {
     return this.#write('cli.tfrc', networkMirrorConfig(mirrorUrl))
   }
 
-  /** Makes a folder with a configuration that requires these providers; its path. */
+  /** Creates a directory with a configuration that requires these providers, and returns its path. */
   async writeConfiguration(name: string, requirements: readonly Requirement[]): Promise<string> {
     const lines = requirements.map(
       ({ name, source, version }) => `    ${name} = { source = "${source}", version = "${version}" }\n`,
@@ -72,7 +72,7 @@ export class DemoFolder implements AsyncDisposable {
     return join(this.path, name)
   }
 
-  /** Makes another folder with the configuration and the lock file of `from`, and nothing else; its path. */
+  /** Copies only the configuration and the lock file of `from` to a new directory, and returns its path. */
   async cloneConfiguration(from: string, name: string): Promise<string> {
     const to = join(this.path, name)
     await mkdir(to)

@@ -5,12 +5,12 @@ import { Screen, speaksUnicode, wantsColours } from './screen.ts'
 import { BrokenPromise, tellStory } from './story.ts'
 import { drawSvg } from './svg.ts'
 
-/*
- * `npm run demo`: what Terramirror does, shown with real programs on this machine. `options.ts` says how to use it,
- * `story.ts` is what happens.
+/**
+ * `npm run demo` shows what Terramirror does, with real programs on this machine. See `options.ts` for the usage and
+ * `walkthrough.ts` for the steps.
  */
 
-/** A shell's exit code for what Ctrl-C ended. */
+/** The conventional exit code after Ctrl-C. */
 const INTERRUPTED = 130
 
 process.exitCode = await main(process.argv.slice(2))
@@ -27,14 +27,14 @@ async function main(args: readonly string[]): Promise<number> {
     process.stdout.write(HELP)
     return 0
   }
-  const interrupted = interruption()
+  const interrupted = createInterruptSignal()
   const screen = createScreen(options)
   try {
     if (options.serve) {
       await (await import('./serve.ts')).serveShowcase((text) => process.stdout.write(text), interrupted)
       return 0
     }
-    await play(screen, options, interrupted)
+    await runDemo(screen, options, interrupted)
     if (options.svg !== undefined) await writeFile(options.svg, drawSvg(screen.lines))
     return 0
   } catch (error) {
@@ -47,19 +47,19 @@ async function main(args: readonly string[]): Promise<number> {
   }
 }
 
-/** The whole run; what it started is gone when this ends, and so is the folder, unless it is to be kept. */
-async function play(screen: Screen, { keep }: DemoOptions, signal: AbortSignal): Promise<void> {
-  const folder = await DemoFolder.create()
+/** Runs the demo. Afterward its processes have stopped, and its directory is removed unless `keep` is set. */
+async function runDemo(screen: Screen, { keep }: DemoOptions, signal: AbortSignal): Promise<void> {
+  const directory = await DemoFolder.create()
   try {
-    await tellStory(screen, folder, signal)
+    await tellStory(screen, directory, signal)
   } finally {
-    if (!keep) await folder[Symbol.asyncDispose]()
+    if (!keep) await directory[Symbol.asyncDispose]()
   }
-  screen.say(keep ? `  kept: ${folder.path}` : `  ${folder.path} is removed`)
+  screen.say(keep ? `  kept: ${directory.path}` : `  ${directory.path} is removed`)
 }
 
-/** Fires at the first signal to end, or when the reader of the output is gone. Later signals change nothing. */
-function interruption(): AbortSignal {
+/** Aborts on the first termination signal, or when the output pipe closes. Later signals are ignored. */
+function createInterruptSignal(): AbortSignal {
   const controller = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => controller.abort())
   process.stdout.on('error', () => controller.abort())

@@ -8,7 +8,7 @@ import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 /** The longest wait for something that the mirror does in the background, in milliseconds. */
-const SOON_MS = 20_000
+const POLL_TIMEOUT_MS = 20_000
 
 /** A line of the mirror's log about one request; other lines have another `msg`. */
 export interface LogEntry {
@@ -20,7 +20,7 @@ export interface LogEntry {
   readonly version?: string
   readonly platform?: string
   readonly status?: number
-  /** Where the answer came from, e.g. `miss`, `hit`, `stale`. */
+  /** The cache outcome, such as `miss`, `hit` or `stale`. */
   readonly outcome?: string
   readonly bytes?: number
   readonly err?: { readonly code: string; readonly message: string; readonly actual?: string }
@@ -36,7 +36,7 @@ export class Mirror implements AsyncDisposable {
   readonly #log: string[]
   readonly #signal: AbortSignal
   readonly #agent: Agent
-  #told = 0
+  #linesRead = 0
 
   private constructor(parts: {
     process: OwnedProcess
@@ -92,7 +92,10 @@ export class Mirror implements AsyncDisposable {
     return this.#process.pid
   }
 
-  /** Asks for a path below the base URL, as a client does. @throws Error if no answer comes */
+  /**
+   * Requests a path below the base URL, as a client does.
+   * @throws Error if there is no response
+   */
   async ask(path: string): Promise<{ url: string; status: number; requestId: string; body: Buffer }> {
     const url = new URL(path, this.url).href
     const { statusCode, headers, body } = await request(url, { dispatcher: this.#agent, signal: this.#signal })
@@ -104,40 +107,40 @@ export class Mirror implements AsyncDisposable {
     }
   }
 
-  /** `VERSION.json` of a version; waits a little for the `h1:` hash of a platform, which is computed in the background. */
+  /** Fetches `VERSION.json`. Waits for the platform's `h1:` hash, which is computed in the background. */
   async versionDocument(provider: string, version: string, platform: string): Promise<VersionDocument> {
     const path = `${provider}/${version}.json`
     const read = async () => JSON.parse((await this.ask(path)).body.toString()) as VersionDocument
     const complete = ({ archives }: VersionDocument): boolean =>
       archives[platform]?.hashes.some((hash) => hash.startsWith('h1:')) === true
-    return this.#soon(read, complete)
+    return this.#pollUntil(read, complete)
   }
 
-  /** Waits until the mirror lists a version, or a few seconds are over; tells whether it does. */
+  /** Returns false if the mirror does not list the version before the timeout. */
   async lists(provider: string, version: string): Promise<boolean> {
     const read = async () => JSON.parse((await this.ask(`${provider}/index.json`)).body.toString())
-    const document = await this.#soon(read, ({ versions }) => versions[version] !== undefined)
+    const document = await this.#pollUntil(read, ({ versions }) => versions[version] !== undefined)
     return document.versions[version] !== undefined
   }
 
   /**
-   * What the mirror has logged since the last time this was asked. Every request that had its answer before is in it:
-   * the log is in order, and a request of our own, which is left out, marks the place.
+   * The log entries since the last call, including every request that has already been answered. The log is in order,
+   * so an extra request marks the end. That request is omitted.
    */
   async newEntries(): Promise<LogEntry[]> {
     const { requestId } = await this.ask('/healthz')
     const isMark = (line: string): boolean => line.includes(requestId)
-    await this.#soon(
+    await this.#pollUntil(
       async () => this.#log,
       (log) => log.some(isMark),
     )
     const mark = this.#log.findIndex(isMark)
-    const fresh = this.#log.slice(this.#told, mark < 0 ? undefined : mark)
-    this.#told = mark < 0 ? this.#log.length : mark + 1
+    const fresh = this.#log.slice(this.#linesRead, mark < 0 ? undefined : mark)
+    this.#linesRead = mark < 0 ? this.#log.length : mark + 1
     return fresh.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as LogEntry)
   }
 
-  /** Stops in good order; tells how it ended. */
+  /** Shuts down gracefully, and returns the exit code or signal. */
   stop(): Promise<number | string> {
     return this.#process.end()
   }
@@ -147,12 +150,12 @@ export class Mirror implements AsyncDisposable {
     await this.#process[Symbol.asyncDispose]()
   }
 
-  /** Reads again and again until the result is as wanted, or it has taken too long; the last result. */
-  async #soon<T>(read: () => Promise<T>, wanted: (result: T) => boolean): Promise<T> {
-    const end = performance.now() + SOON_MS
+  /** Polls until `isDone` accepts the result or the timeout expires. Returns the last result. */
+  async #pollUntil<T>(read: () => Promise<T>, isDone: (result: T) => boolean): Promise<T> {
+    const end = performance.now() + POLL_TIMEOUT_MS
     for (;;) {
       const result = await read()
-      if (wanted(result) || performance.now() > end) return result
+      if (isDone(result) || performance.now() > end) return result
       await sleep(50, undefined, { signal: this.#signal })
     }
   }

@@ -1,6 +1,5 @@
 import { parseArgs } from 'node:util'
 
-/** What the command line asks for. */
 export interface DemoOptions {
   readonly help: boolean
   readonly keep: boolean
@@ -26,7 +25,7 @@ Takes some seconds, uses free ports, and touches nothing outside a temporary fol
 Exit code: 0 all promises kept; 1 one was broken, or the demo failed; 2 wrong use; 130 interrupted.
 `
 
-/** Reads the command line. @throws TypeError that says what is wrong with it */
+/** @throws TypeError if the arguments are invalid */
 export function parseOptions(args: readonly string[]): DemoOptions {
   const { values } = parseArgs({
     args: [...args],

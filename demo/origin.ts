@@ -2,13 +2,13 @@ import { fileURLToPath } from 'node:url'
 import type { OriginFacts, OriginOrder, PublishedFacts, SeenRequest } from './origin-process.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
-/** The origin registry in its own process. Everything here is what that process says. */
+/** Controls the origin registry's process. All data here comes from that process. */
 export class Origin implements AsyncDisposable {
   readonly facts: OriginFacts
   readonly #process: OwnedProcess
   readonly #signal: AbortSignal
-  #orders = 0
-  #told = 0
+  #lastCommandId = 0
+  #requestsRead = 0
 
   private constructor(process: OwnedProcess, facts: OriginFacts, signal: AbortSignal) {
     this.#process = process
@@ -16,22 +16,22 @@ export class Origin implements AsyncDisposable {
     this.#signal = signal
   }
 
-  /** Starts it. @throws Error if it cannot start; the signal's reason if that fires */
+  /** @throws Error if the process cannot start, or the signal's reason if it aborts */
   static async start(env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<Origin> {
     await using stack = new AsyncDisposableStack()
     const program = fileURLToPath(new URL('origin-process.ts', import.meta.url))
     const child = stack.use(
       new OwnedProcess(process.execPath, [program], { env, stdio: ['ignore', 'ignore', 'pipe', 'ipc'] }),
     )
-    let trouble = ''
+    let stderr = ''
     child.readLines(child.child.stderr, (line) => {
-      trouble += `\n${line}`
+      stderr += `\n${line}`
     })
     const ready = new Promise<OriginFacts>((resolve) => {
       child.child.once('message', (facts) => resolve(facts as OriginFacts))
     })
     const died = child.ended.then((how) => {
-      throw new Error(`the origin ended with ${how} before it served${trouble}`)
+      throw new Error(`the origin ended with ${how} before it served${stderr}`)
     })
     const facts = await unlessAborted(Promise.race([ready, died]), signal)
     died.catch(() => undefined)
@@ -43,20 +43,20 @@ export class Origin implements AsyncDisposable {
     return this.#process.pid
   }
 
-  /** The requests that came since the last time this was asked, oldest first. */
+  /** The requests received since the last call, oldest first. */
   async newRequests(): Promise<SeenRequest[]> {
     const requests = (await this.#send('requests')) as SeenRequest[]
-    const fresh = requests.slice(this.#told)
-    this.#told = requests.length
+    const fresh = requests.slice(this.#requestsRead)
+    this.#requestsRead = requests.length
     return fresh
   }
 
-  /** Publishes a new version, signed as ever, and from then on changes one byte of its archives on their way. */
+  /** Publishes a new, correctly signed version, but serves its archives with one byte changed. */
   async tamper(): Promise<PublishedFacts> {
     return (await this.#send('tamper')) as PublishedFacts
   }
 
-  /** Ends the process; tells how it ended. */
+  /** Stops the process, and returns the exit code or signal. */
   stop(): Promise<number | string> {
     return this.#process.end()
   }
@@ -67,12 +67,12 @@ export class Origin implements AsyncDisposable {
 
   async #send(order: OriginOrder): Promise<unknown> {
     const { child, ended } = this.#process
-    this.#orders += 1
-    const id = this.#orders
-    const answer = Promise.withResolvers<unknown>()
+    this.#lastCommandId += 1
+    const id = this.#lastCommandId
+    const reply = Promise.withResolvers<unknown>()
     const onMessage = (message: unknown): void => {
       const { id: of, result } = message as { id: number; result: unknown }
-      if (of === id) answer.resolve(result)
+      if (of === id) reply.resolve(result)
     }
     child.on('message', onMessage)
     child.send({ id, order })
@@ -81,7 +81,7 @@ export class Origin implements AsyncDisposable {
     })
     died.catch(() => undefined)
     try {
-      return await unlessAborted(Promise.race([answer.promise, died]), this.#signal)
+      return await unlessAborted(Promise.race([reply.promise, died]), this.#signal)
     } finally {
       child.off('message', onMessage)
     }

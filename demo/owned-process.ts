@@ -3,13 +3,12 @@ import type { Readable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** How long a process may take to end by itself once it is asked to, in milliseconds. */
-const PATIENCE_MS = 15_000
+/** How long a process has to exit after SIGTERM. */
+const GRACE_PERIOD_MS = 15_000
 
 /**
- * A process that this one started and surely ends: with everything that it started itself, when it is disposed of.
- * It has a process group of its own, so that a Ctrl-C on the terminal reaches the demo alone, which then ends all in
- * good order.
+ * A child process that is killed on disposal, along with its descendants. It has its own process group, so Ctrl-C
+ * reaches only the demo, which then shuts everything down in order.
  */
 export class OwnedProcess implements AsyncDisposable {
   readonly child: ChildProcess
@@ -28,7 +27,7 @@ export class OwnedProcess implements AsyncDisposable {
     return this.child.pid ?? 0
   }
 
-  /** Calls `onLine` for every whole line of an output stream of the process, and for the last one without its end. */
+  /** Calls `onLine` for every line of an output stream, including an unterminated last line. */
   readLines(stream: Readable | null, onLine: (line: string) => void): void {
     const decoder = new StringDecoder('utf8')
     let rest = ''
@@ -44,14 +43,14 @@ export class OwnedProcess implements AsyncDisposable {
   async end(): Promise<number | string> {
     this.#kill('SIGTERM')
     const timer = new AbortController()
-    const late = sleep(PATIENCE_MS, undefined, { signal: timer.signal }).then(
+    const late = sleep(GRACE_PERIOD_MS, undefined, { signal: timer.signal }).then(
       () => this.#kill('SIGKILL'),
       () => undefined,
     )
     const outcome = await this.ended
     timer.abort()
     await late
-    // What it started and left behind.
+    // Kill any descendants that it left behind.
     this.#kill('SIGKILL')
     return outcome
   }
@@ -70,9 +69,12 @@ export class OwnedProcess implements AsyncDisposable {
   }
 }
 
-/** Waits for `promise`, but no longer than until the signal fires. @throws the signal's reason */
+/**
+ * Waits for `promise` unless the signal aborts first.
+ * @throws the signal's reason
+ */
 export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  // A caller that stops waiting is not interested in how it ended.
+  // Avoid an unhandled rejection after the caller has stopped waiting.
   promise.catch(() => undefined)
   signal.throwIfAborted()
   const aborted = Promise.withResolvers<never>()

@@ -1,6 +1,6 @@
 import { glob } from 'node:fs/promises'
 
-/** The paths below `cwd` that fit a pattern, sorted; none if there is no such folder. */
+/** The sorted paths below `cwd` that match a pattern. Empty if the directory does not exist. */
 export async function listPaths(pattern: string, cwd: string): Promise<string[]> {
   const paths: string[] = []
   for await (const path of glob(pattern, { cwd })) paths.push(path)

@@ -1,28 +1,28 @@
-/** What the picture of one installation shows. All of it was counted. */
+/** The measured traffic of one installation. */
 export interface Flow {
   readonly client: string
-  /** Requests of the client to the mirror, and bytes that it got. */
+  /** The number of requests from the client to the mirror. */
   readonly asked: number
   readonly gotBytes: number
-  /** Requests of the mirror to the origin, and archives among them; undefined if the origin is gone. */
+  /** The mirror's requests to the origin, and how many were for archives. Undefined if the origin has stopped. */
   readonly fetched: { readonly requests: number; readonly archives: number } | undefined
   readonly archives: number
   readonly cachedBytes: number
 }
 
-/** Draws an installation: who asked whom, how often, and what is kept. */
-export function drawFlow(flow: Flow): string[] {
-  const client = box([flow.client])
+/** Draws the requests between client, mirror and origin, and the size of the cache. */
+export function drawFlow(traffic: Flow): string[] {
+  const client = box([traffic.client])
   const mirror = box(['Terramirror'])
-  const origin = box([flow.fetched === undefined ? 'origin: gone' : 'origin registry'])
-  const left = arrows(`${flow.asked} requests`, formatSize(flow.gotBytes))
+  const origin = box([traffic.fetched === undefined ? 'origin: gone' : 'origin registry'])
+  const left = arrows(`${traffic.asked} requests`, formatSize(traffic.gotBytes))
   const right =
-    flow.fetched === undefined
+    traffic.fetched === undefined
       ? noArrows('no way there')
-      : arrows(`${flow.fetched.requests} requests`, `${flow.fetched.archives} archives`)
+      : arrows(`${traffic.fetched.requests} requests`, `${traffic.fetched.archives} archives`)
   const rows = client.map((line, row) => `${line}${left[row]}${mirror[row]}${right[row]}${origin[row]}`)
   const indent = ' '.repeat((client[0]?.length ?? 0) + (left[0]?.length ?? 0))
-  const cache = `${flow.archives} archives, ${formatSize(flow.cachedBytes)} on disk`
+  const cache = `${traffic.archives} archives, ${formatSize(traffic.cachedBytes)} on disk`
   return [...rows, `${indent}      │`, `${indent}      └── ${cache}`].map((line) => line.trimEnd())
 }
 
@@ -41,19 +41,19 @@ function box([text = '']: readonly string[]): string[] {
 function arrows(there: string, back: string): string[] {
   const width = Math.max(there.length, back.length) + 5
   return [
-    ` ${centre(there, width)} `,
+    ` ${center(there, width)} `,
     ` ${'─'.repeat(width - 1)}▶ `,
     ` ◀${'─'.repeat(width - 1)} `,
-    ` ${centre(back, width)} `,
+    ` ${center(back, width)} `,
   ]
 }
 
 function noArrows(text: string): string[] {
   const width = text.length + 5
   const empty = ' '.repeat(width + 2)
-  return [empty, ` ${centre(text, width)} `, empty, empty]
+  return [empty, ` ${center(text, width)} `, empty, empty]
 }
 
-function centre(text: string, width: number): string {
+function center(text: string, width: number): string {
   return text.padStart(Math.floor((width + text.length) / 2)).padEnd(width)
 }

@@ -1,16 +1,16 @@
 import { stripVTControlCharacters, styleText } from 'node:util'
 
-/** Where the demo writes, and how much that place can show. */
+/** Where the demo writes, and what that output can display. */
 export interface ScreenOptions {
   readonly write: (text: string) => void
   readonly colours: boolean
-  /** Without it, lines and signs are drawn in ASCII. */
+  /** If false, lines and symbols are drawn in ASCII. */
   readonly unicode: boolean
-  /** Without it, pictures are left out. */
+  /** If false, diagrams are omitted. */
   readonly pictures: boolean
 }
 
-/** Column at which the value of a fact begins. */
+/** The width at which the value of a fact is wrapped. */
 const FACT_WIDTH = 88
 
 const ASCII: Readonly<Record<string, string>> = {
@@ -26,9 +26,9 @@ const ASCII: Readonly<Record<string, string>> = {
   '…': '...',
 }
 
-/** What a terminal shows: whole lines, told in a few kinds. It keeps them all, with their colours. */
+/** Prints the demo's output line by line, and records every line with its colors. */
 export class Screen {
-  /** Every line so far, with ANSI colours and box characters. */
+  /** Every line so far, with ANSI colors and box characters. */
   readonly lines: string[] = []
   readonly #options: ScreenOptions
 
@@ -36,12 +36,10 @@ export class Screen {
     this.#options = options
   }
 
-  /** A line of plain words. */
   say(text = ''): void {
     this.#line(text)
   }
 
-  /** Begins a part of the story. */
   heading(text: string): void {
     this.#line('')
     this.#line(styleText(['bold', 'cyan'], `─── ${text} ${'─'.repeat(Math.max(3, 95 - text.length))}`, FORCE))
@@ -52,12 +50,12 @@ export class Screen {
     this.#line(`  ${styleText('dim', '$', FORCE)} ${styleText('bold', text, FORCE)}`)
   }
 
-  /** What a program said. */
+  /** A program's output. */
   output(lines: readonly string[]): void {
     for (const line of lines) this.#line(`    ${styleText('dim', line, FORCE)}`)
   }
 
-  /** Facts under one name: a line each, or more where it is long. */
+  /** Prints facts under one label, each on its own line. Long facts are wrapped. */
   facts(name: string, facts: readonly string[]): void {
     const lines = facts.flatMap((fact) => wrap(fact, FACT_WIDTH))
     lines.forEach((line, index) => {
@@ -65,9 +63,9 @@ export class Screen {
     })
   }
 
-  /** Whether the mirror kept one of its promises. */
-  verdict(isKept: boolean, text: string): void {
-    this.#line(`  ${isKept ? styleText('green', `✔ ${text}`, FORCE) : styleText('red', `✘ ${text}`, FORCE)}`)
+  /** Shows whether the mirror passed a check. */
+  verdict(passed: boolean, text: string): void {
+    this.#line(`  ${passed ? styleText('green', `✔ ${text}`, FORCE) : styleText('red', `✘ ${text}`, FORCE)}`)
   }
 
   /** A drawing with box characters. */
@@ -90,11 +88,11 @@ export class Screen {
 function wrap(text: string, width: number): string[] {
   const indent = /^ */.exec(text)?.[0] ?? ''
   const lines: string[] = []
-  const pieces = new RegExp(`.{1,${width - indent.length}}`, 'g')
+  const chunkPattern = new RegExp(`.{1,${width - indent.length}}`, 'g')
   for (const word of text
     .trimStart()
     .split(' ')
-    .flatMap((word) => word.match(pieces) ?? [])) {
+    .flatMap((word) => word.match(chunkPattern) ?? [])) {
     const last = lines.at(-1)
     if (last === undefined || last.length + 1 + word.length > width) lines.push(indent + word)
     else lines[lines.length - 1] = `${last} ${word}`
@@ -102,7 +100,7 @@ function wrap(text: string, width: number): string[] {
   return lines
 }
 
-/** Styles always; a screen without colours strips them. */
+/** Always apply styles. A screen without colors strips them later. */
 const FORCE = { validateStream: false } as const
 
 function toAscii(text: string): string {
@@ -115,7 +113,7 @@ export function speaksUnicode(env: NodeJS.ProcessEnv): boolean {
   return /utf-?8/i.test(locale ?? '')
 }
 
-/** Whether colours are wanted: on a terminal that has them, unless NO_COLOR is set. */
+/** True on a terminal that supports colors, unless NO_COLOR is set. */
 export function wantsColours(env: NodeJS.ProcessEnv, isTerminal: boolean): boolean {
   return isTerminal && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb'
 }

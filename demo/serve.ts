@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { causeTrouble, openShowcase } from './showcase.ts'
 
-/** Keeps a filled mirror running until the signal fires, then removes it. */
+/** Runs a populated mirror until the signal aborts, then removes it. */
 export async function serveShowcase(write: (text: string) => void, signal: AbortSignal): Promise<void> {
   write(`Filling the mirror of a made-up company with a month of traffic. All files, signing keys and callers are invented,
 and nothing is downloaded from the network. This takes about a minute and 1.2 GB of temporary space…

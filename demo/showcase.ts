@@ -42,50 +42,52 @@ export interface Showcase extends AsyncDisposable {
 }
 
 /**
- * Starts the mirror of a made-up company on this machine, and fills it by real requests. Its clock is set back meanwhile, so that it has a
- * history. The newest releases wait for their minimum age.
+ * Starts a made-up company's mirror on this machine, and populates it with real requests. Its clock is set back
+ * meanwhile, so that it has a history. The newest releases are still below their minimum age.
  */
 export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSignal): Promise<Showcase> {
   const { days, callers, scale } = SIZES[size]
   await using opened = new AsyncDisposableStack()
   const origin = opened.use(await startOrigin({ hosts: [REGISTRY, VENDOR, IN_HOUSE, GIT_HOST, ISSUER_HOST] }))
   const site = opened.use(await startReleaseSite())
-  const folder = opened.use(await mkdtempDisposable(join(tmpdir(), 'terramirror-showcase-'))).path
-  const stage = { origin, inHouseDir: join(folder, 'in-house'), callers, scale, signal }
-  await mkdir(stage.inHouseDir)
-  await publishProviders(stage)
-  await publishModules(stage)
+  const directory = opened.use(await mkdtempDisposable(join(tmpdir(), 'terramirror-showcase-'))).path
+  const publishOptions = { origin, inHouseDir: join(directory, 'in-house'), callers, scale, signal }
+  await mkdir(publishOptions.inHouseDir)
+  await publishProviders(publishOptions)
+  await publishModules(publishOptions)
   const repository = await publishRepository(origin, opened)
   const issuer = new IssuerKey().publishAt(origin)
   const secret = randomBytes(16)
-  const tokenOf = (name: string) => hash('sha256', secret.toString('hex') + name).slice(0, 32)
-  const headersOf = ({ name, team, isLaptop }: Caller) => ({
-    authorization: `Bearer ${isLaptop ? tokenOf(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
+  const getToken = (name: string) => hash('sha256', secret.toString('hex') + name).slice(0, 32)
+  const getAuthHeaders = ({ name, team, isLaptop }: Caller) => ({
+    authorization: `Bearer ${isLaptop ? getToken(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
   })
   let daysBehind = days
   const mirror = opened.use(
     await startMirror({
       origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY, VENDOR] },
-      folder,
-      config: configure({ origin, site, callers, hasGit: repository !== undefined }, tokenOf),
+      folder: directory,
+      config: configure({ origin, site, callers, hasGit: repository !== undefined }, getToken),
       version: manifest.version,
       now: () => daysAgo(daysBehind).getTime(),
     }),
   )
-  const operate = scheduleOperators(mirror, (name) =>
-    name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : tokenOf(name),
+  const replayAdminActions = scheduleOperators(mirror, (name) =>
+    name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : getToken(name),
   )
   for (const { caller, age } of scheduleRuns(callers, days)) {
     daysBehind = age
     signal?.throwIfAborted()
-    await Promise.all(listDownloads(caller, age).map((path) => download(mirror, path, headersOf(caller).authorization)))
-    // Reading the history books the traffic under the current hour.
+    await Promise.all(
+      listDownloads(caller, age).map((path) => download(mirror, path, getAuthHeaders(caller).authorization)),
+    )
+    // Reading the history records the traffic under the current hour.
     await askAdmin(mirror, '/usage?limit=1')
-    await operate(1 - age / Math.max(days, 1))
+    await replayAdminActions(1 - age / Math.max(days, 1))
   }
   await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
   // A version list makes the mirror look up the age of the newest release.
-  const asJob = { headers: headersOf(callers[0] as Caller) }
+  const asJob = { headers: getAuthHeaders(callers[0] as Caller) }
   await mirror.index('hashicorp/aws', asJob)
   await mirror.version('hashicorp/aws', '6.22.0', asJob)
   await mirror.ask((await site.publish('terraform', '1.13.5')).archive)
@@ -94,11 +96,14 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
     await askAdmin(mirror, `/jobs/${json.id}/events`)
   }
   const resources = opened.move()
-  const tokens = { write: tokenOf('oncall'), read: tokenOf('auditor') }
+  const tokens = { write: getToken('oncall'), read: getToken('auditor') }
   return { mirror, origin, asJob, tokens, [Symbol.asyncDispose]: () => resources.disposeAsync() }
 }
 
-/** Gives the operator something to look into: a bad signature, a republished release, missing versions and a failing origin. */
+/**
+ * Gives the operator something to investigate: a bad signature, a republished release, missing versions and a failing
+ * origin.
+ */
 export async function causeTrouble({ origin, mirror, asJob }: Showcase): Promise<void> {
   const listedKeys = [await createOriginKey()]
   await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/beacon', version: '0.9.3', listedKeys })
@@ -106,11 +111,11 @@ export async function causeTrouble({ origin, mirror, asJob }: Showcase): Promise
   await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: PLATFORMS })
   await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: 'brightwharf/dockyard', version: '2.4.1' } })
   // After a failed init, exec asks the mirror why, which puts these on the wanted list.
-  for (const need of [
+  for (const requirement of [
     'hashicorp/random?version=3.9.0&platform=linux_amd64',
     'terraform-aws-modules/vpc/aws?version=7.0.0',
   ])
-    await mirror.ask(`/v1/client/explain/${REGISTRY}/${need}`, asJob)
+    await mirror.ask(`/v1/client/explain/${REGISTRY}/${requirement}`, asJob)
   origin.fault({ host: VENDOR }, { status: 503 })
   await mirror.index(`${VENDOR}/lumenfold/waf`, asJob)
 }
@@ -137,11 +142,14 @@ async function download({ url, caPem }: LocalMirror, path: string, authorization
   if (!start.startsWith('HTTP/1.1 200')) throw new Error(`the mirror did not serve ${path}: ${start}`)
 }
 
-/** How many days ago each `init` ran, the oldest first. Every caller runs on the first day, the first caller runs last, and weekends are quiet. */
+/**
+ * How many days ago each `init` ran, oldest first. Every caller runs on the first day, the first caller runs last, and
+ * weekends are quiet.
+ */
 function scheduleRuns(callers: readonly Caller[], days: number): { caller: Caller; age: number }[] {
   const ages: number[] = days > 0 ? callers.map(() => days) : []
   for (let age = days; age > 0; age -= daysAgo(age).getUTCDay() % 6 === 0 ? 0.6 : 0.26) ages.push(age)
-  return [...ages, 0].map((age, turn) => ({ age, caller: callers[(ages.length - turn) % callers.length] as Caller }))
+  return [...ages, 0].map((age, index) => ({ age, caller: callers[(ages.length - index) % callers.length] as Caller }))
 }
 
 /** The requests of one `init`, without providers that were still too new that many days ago. */

@@ -15,12 +15,12 @@ import { createProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
 /** npm and sudo forward a signal that the whole process group got, so a repetition within this time does not count. */
-const SAME_SIGNAL_MS = 500
+const DUPLICATE_SIGNAL_MS = 500
 /** Running downloads get this long when the process is told to stop. */
 const STOP_GRACE_MS = 30_000
 
 const { version } = JSON.parse(readFileSync(new URL('package.json', PROJECT_FOLDER), 'utf8')) as { version: string }
-/** The build leaves it beside this file. */
+/** The build writes this file. */
 const COMMIT = new URL('commit.txt', import.meta.url)
 
 const args = process.argv.slice(2)
@@ -31,7 +31,7 @@ const program = await createProgram({
   serve,
 })
 
-/** Serves until SIGTERM or SIGINT, then stops in good order. A second signal ends it at once. */
+/** Serves until SIGTERM or SIGINT, then shuts down gracefully. A second signal exits immediately. */
 async function serve(options: ConfigOptions): Promise<void> {
   const warnings: string[] = []
   const files: { path: string; text: string }[] = []
@@ -43,7 +43,7 @@ async function serve(options: ConfigOptions): Promise<void> {
   const { createLog, gatherLines } = await import('./base/log.ts')
   const log = createLog(config.log, gatherLines(process.stderr))
   const stopping = Promise.withResolvers<number>()
-  // Before the start: process 1 of a container is deaf to signals that it has not asked for.
+  // Must precede the start, because PID 1 in a container ignores signals for which it has no handler.
   listenForSignals(log, stopping)
   const stopped = new AbortController()
   void stopping.promise.then(() => stopped.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {})))
@@ -91,11 +91,11 @@ async function serve(options: ConfigOptions): Promise<void> {
 }
 
 function listenForSignals(log: Log, stopping: PromiseWithResolvers<number>): void {
-  let told: { readonly signal: NodeJS.Signals; readonly at: number } | undefined
+  let firstSignal: { readonly signal: NodeJS.Signals; readonly at: number } | undefined
   const onSignal = (signal: NodeJS.Signals): void => {
-    if (told?.signal === signal && performance.now() - told.at < SAME_SIGNAL_MS) return
-    if (told !== undefined) process.exit(0)
-    told = { signal, at: performance.now() }
+    if (firstSignal?.signal === signal && performance.now() - firstSignal.at < DUPLICATE_SIGNAL_MS) return
+    if (firstSignal !== undefined) process.exit(0)
+    firstSignal = { signal, at: performance.now() }
     log.info({ signal }, 'stopping: running downloads may finish')
     stopping.resolve(0)
   }
@@ -131,21 +131,20 @@ function reloadOnChange(
   if (file !== undefined) void watchFile(file, (text) => reload(hasEndMarker(text) ? 'completeFile' : 'file'), stopped)
 }
 
-/** Wrong use is 2, and a failure is 1. */
-function exitCodeOf(error: unknown): number {
-  // To the caller of `exec`, 0 and 2 are results of the command, as of `plan -detailed-exitcode`.
+/** 2 for a usage error, and 1 for a failure. */
+function getExitCode(error: unknown): number {
+  // Callers of `exec` take 0 and 2 for results of the wrapped command, such as `plan -detailed-exitcode`.
   if (args[0] === 'exec') return args.length === 2 && /^(?:-h|--help)$/.test(args[1] ?? '') ? 0 : 1
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
   return error instanceof CommandError ? error.exitCode : 1
 }
 
 function report(error: unknown): void {
-  process.exitCode = exitCodeOf(error)
+  process.exitCode = getExitCode(error)
   // Commander has printed its message, or the reader of the output is gone.
   if (!(error instanceof CommanderError) && process.exitCode !== 0) reportFailure(error)
 }
 
-// `terramirror … | head` closes the pipe early, and the program that reads the log may end before the mirror: neither is a
-// reason to crash.
+// Do not crash if `terramirror … | head` closes the pipe early, or if the log's reader exits before the mirror.
 for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined)
 program.parseAsync().catch(report)

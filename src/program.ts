@@ -40,7 +40,7 @@ Examples:
 /** For people who expect an option for each setting. */
 const HOW_TO_SET = 'pass settings like this: --set listen.port=9000'
 
-/** The first line of `terramirror` alone: many try that to see what there is. */
+/** Printed first when `terramirror` runs without a command, which many people try to see what it offers. */
 const NO_COMMAND =
   'No command: running the mirror, as "terramirror serve" does. "terramirror --help" lists the commands.\n'
 
@@ -86,7 +86,7 @@ function describeManual(): string {
 function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
   addConfigOptions(program.command('serve', { isDefault: true }))
     .description('run the mirror (the default command)')
-    // What is no command comes here, because it is the default.
+    // Unknown commands end up here, because `serve` is the default.
     .argument('[nothing...]')
     .usage('[options]')
     .addHelpText('after', SERVE_HELP)

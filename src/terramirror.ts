@@ -5,31 +5,31 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { listInheritedDescriptors } from './base/runtime/inheritance.ts'
 
-/*
- * What a user starts. It only prepares Node.js for the rest: its version, the number of its threads,
- * and a cache for compiled code. Without a cache everything works, a little later.
+/**
+ * The entry point. It only prepares Node.js: its version, the size of its thread pool, and the compile cache. Without
+ * the cache, the program only starts a little slower.
  */
 
-const OLDEST_NODE = 24
+const MIN_NODE_VERSION = 24
 /**
- * Threads for files and names. A name that no resolver responds to occupies one for many seconds, and names may use half
- * of them. The number counts when the first thread starts, so it is set before anything else is loaded.
+ * The thread pool serves files and DNS lookups. An unanswered lookup blocks a thread for many seconds, and lookups may
+ * use half of the pool. The size is read when the first thread starts, so it is set before anything is loaded.
  */
 const THREADS = '32'
 /** These commands pass the environment and the descriptors on to another program, so nothing is added to them. */
 const IS_WRAPPER = process.argv[2]?.startsWith('exec') ?? false
 
 /**
- * Where Node.js may keep compiled code of this user, unless NODE_COMPILE_CACHE names a place. Anybody who can write there
- * can make us run their code, and the directory for temporary files is everybody's: so one that is ours alone.
+ * This user's compile cache, unless NODE_COMPILE_CACHE is set. Anyone who can write there can make us run their code,
+ * and the temporary directory is shared, so only a directory that is ours alone is used.
  */
 function findCacheDirectory(): string | undefined {
   const uid = process.geteuid?.()
   const directory = join(tmpdir(), `terramirror-${uid}`)
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 })
-    const facts = lstatSync(directory)
-    const isOurs = facts.isDirectory() && facts.uid === uid && (facts.mode & 0o022) === 0
+    const stats = lstatSync(directory)
+    const isOurs = stats.isDirectory() && stats.uid === uid && (stats.mode & 0o022) === 0
     return isOurs ? directory : undefined
   } catch {
     return undefined
@@ -37,7 +37,8 @@ function findCacheDirectory(): string | undefined {
 }
 
 async function start(): Promise<void> {
-  // On Alpine, install.sh starts Node.js through the loader of glibc, which cannot run a script. Children need the same start.
+  // On Alpine, install.sh starts Node.js through glibc's loader, which cannot run a script. Child processes must be
+  // started in the same way.
   if (process.execPath.endsWith('/glibc/ld.so')) process.execPath = join(process.execPath, '../../bin/node')
   if (IS_WRAPPER) listInheritedDescriptors()
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
@@ -56,10 +57,10 @@ async function restart(): Promise<boolean> {
   return restartWithPackedNode(IS_WRAPPER ? {} : VARIABLES)
 }
 
-if (Number.parseInt(process.versions.node, 10) >= OLDEST_NODE) await start()
+if (Number.parseInt(process.versions.node, 10) >= MIN_NODE_VERSION) await start()
 else if (!(await restart())) {
   process.stderr.write(
-    `terramirror: Node.js ${process.versions.node} is too old; it needs ${OLDEST_NODE} or newer, or the package node-linux-${process.arch} beside it, which brings one\n`,
+    `terramirror: Node.js ${process.versions.node} is too old; it needs ${MIN_NODE_VERSION} or newer, or the package node-linux-${process.arch} beside it, which brings one\n`,
   )
   process.exitCode = 1
 }

@@ -2,9 +2,9 @@ import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.t
 import { wrongUse } from './command-error.ts'
 
 /**
- * Reads `--base-url` or another `flag` that says where clients reach a mirror. It ends with `/` then. No message shows the value, which may contain a
- * password.
- * @throws CommandError wrong use
+ * Parses `--base-url`, or another `flag` with the URL at which clients reach a mirror. The result ends with `/`. Error
+ * messages omit the value, which may contain a password.
+ * @throws CommandError (usage)
  */
 export function parseBaseUrl(text: string, flag = '--base-url'): URL {
   const url = URL.parse(text)

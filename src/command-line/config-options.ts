@@ -20,7 +20,7 @@ export function addConfigOptions(command: Command): Command {
  */
 export function loadConfigFor(
   { config: file, set }: ConfigOptions,
-  more: Pick<LoadOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
+  loadOptions: Pick<LoadOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
 ): Promise<Config> {
-  return loadConfig({ file, ...more, set, cwd: process.cwd(), env: process.env })
+  return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })
 }

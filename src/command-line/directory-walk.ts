@@ -9,17 +9,17 @@ const MAX_DIRECTORIES = 100_000
 
 export interface WalkOptions {
   readonly recursive: boolean
-  /** Globs for paths from the top. One without a slash matches a name at any depth. */
+  /** Globs relative to the top directory. A glob without a slash matches a name at any depth. */
   readonly exclude: readonly string[]
   /** Skips further directories, by their path from the top. */
   readonly isExcluded?: (path: string) => boolean
-  /** Told about each directory that could not be visited. */
+  /** Called for each directory that could not be visited. */
   readonly onSkipped: (skipped: NotCovered) => void
 }
 
 /**
- * Visits a directory and those below it, level by level. Each is visited once, under its real path: for a link into the
- * git work tree, that path may begin with `../`.
+ * Visits a directory and its subdirectories, breadth first. Each is visited once, under its real path. For a link into
+ * the git work tree, that path may begin with `../`.
  */
 export function* walkDirectories(
   local: LocalDirectory,

@@ -1,12 +1,12 @@
 import { type Command, Help, type HelpConfiguration } from 'commander'
 
-/** How `--help` is laid out: subcommands by their name alone, and no defaults that say nothing. */
+/** The layout of `--help`. It lists subcommands by name only, and omits false and empty defaults. */
 export const HELP_LAYOUT: HelpConfiguration = {
   subcommandTerm: (command) => command.name(),
   optionDescription: (option) => {
     const { defaultValue } = option
-    const saysNothing = defaultValue === false || (Array.isArray(defaultValue) && defaultValue.length === 0)
-    return saysNothing ? option.description : new Help().optionDescription(option)
+    const isEmptyDefault = defaultValue === false || (Array.isArray(defaultValue) && defaultValue.length === 0)
+    return isEmptyDefault ? option.description : new Help().optionDescription(option)
   },
 }
 

@@ -1,40 +1,39 @@
-/** A signal that comes again within this time is the same key stroke by another way: npm passes it on. */
-const SAME_KEY_MS = 500
+/** A repeated signal within this time comes from the same keystroke, because npm forwards it too. */
+const DUPLICATE_SIGNAL_MS = 500
 
-/** What Ctrl-C and SIGTERM do while a job is watched. Dispose it to give the signals back. */
+/** Handles Ctrl-C and SIGTERM while a job is watched. Disposal removes the handlers. */
 export class Interruption implements Disposable {
   readonly #onFirst: () => void
   readonly #ended = new AbortController()
   #firstAt: number | undefined
 
-  /** The first one calls `onFirst`; the second one, or the first without `onFirst`, aborts `signal`. */
+  /** The first interrupt calls `onFirst`, and the second aborts `signal`. Without `onFirst`, the first aborts it. */
   constructor(onFirst?: () => void) {
     this.#onFirst = onFirst ?? (() => this.#ended.abort())
-    process.on('SIGINT', this.#take)
-    process.on('SIGTERM', this.#take)
+    process.on('SIGINT', this.#onSignal)
+    process.on('SIGTERM', this.#onSignal)
   }
 
-  /** Aborted when the command is to end at once. */
+  /** Aborted when the command should exit immediately. */
   get signal(): AbortSignal {
     return this.#ended.signal
   }
 
-  /** True since the first one. */
   get hasCome(): boolean {
     return this.#firstAt !== undefined
   }
 
   [Symbol.dispose](): void {
-    process.off('SIGINT', this.#take)
-    process.off('SIGTERM', this.#take)
+    process.off('SIGINT', this.#onSignal)
+    process.off('SIGTERM', this.#onSignal)
   }
 
-  readonly #take = (): void => {
+  readonly #onSignal = (): void => {
     const now = performance.now()
     if (this.#firstAt === undefined) {
       this.#firstAt = now
       this.#onFirst()
-    } else if (now - this.#firstAt >= SAME_KEY_MS) {
+    } else if (now - this.#firstAt >= DUPLICATE_SIGNAL_MS) {
       this.#ended.abort()
     }
   }

@@ -7,14 +7,14 @@ export interface LazyCommand {
   readonly load: () => Promise<(command: Command) => void>
 }
 
-/** Loads only the commands that `words`, the arguments of the program, may mean. The others only appear in `--help`. */
+/** Loads only the commands whose names occur in `args`. The others only appear in `--help`. */
 export async function addLazyCommands(
   program: Command,
   commands: readonly LazyCommand[],
-  words: readonly string[],
+  args: readonly string[],
 ): Promise<void> {
   for (const { name, description, load } of commands) {
     const command = program.command(name).description(description)
-    if (words.includes(name)) (await load())(command)
+    if (args.includes(name)) (await load())(command)
   }
 }

@@ -5,7 +5,7 @@ import { wrongUse } from './command-error.ts'
 /** An entry of a directory, after a symbolic link was followed. */
 export interface Entry {
   readonly name: string
-  /** `outside` is a link that may not be followed, `broken` one that leads nowhere. */
+  /** `outside` is a link that must not be followed, and `broken` is a dangling link. */
   readonly kind: 'file' | 'directory' | 'outside' | 'broken' | 'other'
   readonly isLink: boolean
   /** Whether a link leads to a directory, even if it may not be followed. */
@@ -21,7 +21,7 @@ export class LocalDirectory {
   readonly top: string
   readonly workTree: string | undefined
 
-  /** @throws CommandError wrong use, unless `path` is a readable directory */
+  /** @throws CommandError (usage) unless `path` is a readable directory */
   constructor(path: string) {
     try {
       this.top = realpathSync(path)
@@ -45,7 +45,7 @@ export class LocalDirectory {
       .sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  /** One entry; undefined if there is none, or if it cannot be examined. */
+  /** Returns undefined if the entry does not exist or cannot be examined. */
   find(path: string): Entry | undefined {
     try {
       const stats = lstatSync(join(this.top, path))
@@ -55,7 +55,10 @@ export class LocalDirectory {
     }
   }
 
-  /** Where a path leads after all symbolic links. @throws the error of the file system */
+  /**
+   * Resolves all symbolic links in a path.
+   * @throws the file system's error
+   */
   realPath(path: string): string {
     return relative(this.top, realpathSync.native(join(this.top, path))).replaceAll(sep, '/')
   }

@@ -4,13 +4,13 @@ import { nameSources } from '../base/runtime/source-stack.ts'
 import { CommandError } from './command-error.ts'
 import { printable } from './terminal/printable.ts'
 
-/** Prints why a command failed. Our own errors say all in their message, and any other gets its stack. */
+/** Prints the message of our own errors, and the stack of any other error. */
 export function reportFailure(error: unknown): void {
   const isOurs = isMirrorError(error) || error instanceof CommandError
   const lines = isOurs
     ? printable(error.message).split('\n')
     : [error instanceof Error ? nameSources(error.stack ?? error.message) : String(error)]
   const name = styleText('red', 'terramirror:', { stream: process.stderr })
-  // A line of indented options is there to be pasted.
+  // A line of indented options gets no prefix, so that it can be pasted.
   process.stderr.write(lines.map((line) => (line.startsWith('  --') ? `${line}\n` : `${name} ${line}\n`)).join(''))
 }

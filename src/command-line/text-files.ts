@@ -3,12 +3,11 @@ import { buffer } from 'node:stream/consumers'
 import { decodeText } from '../base/files/text-file.ts'
 import { CommandError, wrongUse } from './command-error.ts'
 
-/** For options that may be repeated. */
-export function collect(value: string, earlier: readonly string[]): readonly string[] {
-  return [...earlier, value]
+export function collect(value: string, previous: readonly string[]): readonly string[] {
+  return [...previous, value]
 }
 
-/** The text of a file that an option names; `-` is standard input. @throws CommandError wrong use */
+/** The text of a file that an option names; `-` is standard input. @throws CommandError (usage) */
 export async function readTextFile(file: string): Promise<string> {
   try {
     return textOf(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
@@ -18,7 +17,7 @@ export async function readTextFile(file: string): Promise<string> {
   }
 }
 
-/** What is in a text file. @throws CommandError wrong use, if it is something else: a web page, UTF-16, an archive */
+/** @throws CommandError (usage) if the file is not plain text, such as a web page, UTF-16 or an archive */
 export function textOf(bytes: Uint8Array, file: string): string {
   const decoded = decodeText(bytes)
   if ('problem' in decoded) throw wrongUse(`${file} ${decoded.problem}`)

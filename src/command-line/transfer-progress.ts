@@ -12,30 +12,30 @@ interface TransferOptions {
   /** Such as `exporting`. */
   readonly what: string
   readonly quiet: boolean
-  /** What the user is told after Ctrl-C. */
+  /** The message to show after Ctrl-C. */
   readonly ifInterrupted: string
 }
 
-/** Passes bytes on and shows their progress. `total` is their number, if it is known. */
-type Watch = (bytes: AsyncIterable<Uint8Array>, total: number | undefined) => AsyncIterable<Uint8Array>
+/** Passes a stream through and shows its progress. `total` is its size in bytes, if known. */
+type TrackProgress = (bytes: AsyncIterable<Uint8Array>, total: number | undefined) => AsyncIterable<Uint8Array>
 
 /**
- * Runs an upload or a download, whose `signal` fires at Ctrl-C. Its progress goes to standard error: one line that is redrawn on
- * a terminal, and elsewhere a line every ten seconds.
- * @throws CommandError with exit code 130 after Ctrl-C; what `transfer` throws
+ * Runs an upload or a download, and aborts its `signal` on Ctrl-C. Progress goes to standard error: one redrawn line on
+ * a terminal, otherwise a new line every ten seconds.
+ * @throws CommandError with exit code 130 after Ctrl-C, or any error from `transfer`
  */
 export async function withProgress<T>(
   { what, quiet, ifInterrupted }: TransferOptions,
-  transfer: (watch: Watch, signal: AbortSignal) => Promise<T>,
+  transfer: (trackProgress: TrackProgress, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const redraws = process.stderr.isTTY && process.env.TERM !== 'dumb'
-  const watch: Watch = async function* (pieces, total) {
+  const trackProgress: TrackProgress = async function* (chunks, total) {
     const rate = new Rate()
     let bytes = 0
     let shownAt = performance.now()
-    for await (const piece of pieces) {
+    for await (const chunk of chunks) {
       const now = performance.now()
-      bytes += piece.length
+      bytes += chunk.length
       rate.add(bytes, now)
       if (!quiet && now - shownAt >= (redraws ? REDRAW_MS : LINE_MS)) {
         shownAt = now
@@ -46,14 +46,14 @@ export async function withProgress<T>(
         if (redraws) process.stderr.write(`${TO_START_OF_LINE}${line}`)
         else note(line)
       }
-      yield piece
+      yield chunk
     }
   }
-  using interruption = new Interruption()
+  using interrupts = new Interruption()
   try {
-    return await transfer(watch, interruption.signal)
+    return await transfer(trackProgress, interrupts.signal)
   } catch (cause) {
-    throw interruption.signal.aborted
+    throw interrupts.signal.aborted
       ? new CommandError(`interrupted; ${ifInterrupted}`, { exitCode: 130, cause })
       : cause
   } finally {

@@ -12,41 +12,44 @@ import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgePort } from './public-listener.ts'
 
-const WithReload = z.object({
+const ReloadStatsSchema = z.object({
   reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
 })
 
-/** Whether the admin API accepts its token and nothing else, or could listen while the mirror is stopped. Adds the last reload. */
+/**
+ * Checks that the admin API requires and accepts its token, and reports the last reload. If the mirror is stopped,
+ * checks that the admin API could listen.
+ */
 export async function checkAdmin(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
-  const about = findingsAbout('admin API')
+  const report = findingsAbout('admin API')
   const { admin } = context.config
-  if (admin === 'off') return [about.ok('admin is off')]
-  if (context.otherUser !== undefined) return [about.closed(context.config.stateDir, context.otherUser)]
-  const directory = 'socket' in admin.listen ? await judgeSocketDirectory(admin.listen.socket, about) : undefined
+  if (admin === 'off') return [report.ok('admin is off')]
+  if (context.otherUser !== undefined) return [report.closed(context.config.stateDir, context.otherUser)]
+  const directory = 'socket' in admin.listen ? await checkSocketDirectory(admin.listen.socket, report) : undefined
   if (directory !== undefined) return [directory]
   if ('port' in admin.listen && admin.listen.port === 0)
-    return [about.ok('admin.listen.port is 0: the system chooses a free port')]
-  if (!context.isRunning) return [await judgeFree(admin.listen, about)]
-  return [await judgeRunning(context, admin.listen, about, signal)].flat()
+    return [report.ok('admin.listen.port is 0: the system chooses a free port')]
+  if (!context.isRunning) return [await checkWhileStopped(admin.listen, report)]
+  return [await checkWhileRunning(context, admin.listen, report, signal)].flat()
 }
 
-async function judgeFree(listen: AdminAddress, about: FindingsAbout): Promise<Finding> {
+async function checkWhileStopped(listen: AdminAddress, report: FindingsAbout): Promise<Finding> {
   if ('port' in listen) return judgePort({ check: 'admin API', key: 'admin.listen', ...listen })
-  return about.ok(`${listen.socket} is created when the mirror starts`)
+  return report.ok(`${listen.socket} is created when the mirror starts`)
 }
 
-async function judgeRunning(
+async function checkWhileRunning(
   { config, env }: CheckContext,
   listen: AdminAddress,
-  about: FindingsAbout,
+  report: FindingsAbout,
   signal: AbortSignal,
 ): Promise<Finding | Finding[]> {
-  const place = 'socket' in listen ? listen.socket : `${listen.host} port ${listen.port}`
+  const location = 'socket' in listen ? listen.socket : `${listen.host} port ${listen.port}`
   const configured = config.admin === 'off' ? undefined : config.admin.token
   const file = join(config.stateDir, ADMIN_TOKEN_FILE)
   const token = configured ?? (await readFile(file, 'utf8').catch(() => '')).trim()
   if (token === '') {
-    return about.problem(
+    return report.problem(
       `no token is configured, and ${file} cannot be read`,
       "Run this as the mirror's user, or set admin.token.",
     )
@@ -60,60 +63,60 @@ async function judgeRunning(
     const withoutToken = await request()
     const withToken = await request({ authorization: `Bearer ${token}` })
     if (withoutToken.status !== 401) {
-      return about.problem(
-        `${place} returns ${withoutToken.status} for a request without a token: it is not the admin API of a mirror`,
+      return report.problem(
+        `${location} returns ${withoutToken.status} for a request without a token: it is not the admin API of a mirror`,
         'Stop the process that listens there, or set admin.listen.port.',
       )
     }
     if (withToken.status !== 401)
-      return [about.ok(`it responds on ${place}, and only with the token`), ...judgeLastReload(withToken.body)]
+      return [report.ok(`it responds on ${location}, and only with the token`), ...checkLastReload(withToken.body)]
     const source =
       configured === undefined
         ? file
         : env.TERRAMIRROR_ADMIN_TOKEN
           ? 'admin.token or TERRAMIRROR_ADMIN_TOKEN'
           : 'admin.token'
-    return about.problem(
-      `${place} does not accept the token of ${source}`,
+    return report.problem(
+      `${location} does not accept the token of ${source}`,
       'The mirror runs with another token: look for a rejected reload in its log, restart it, or use that token.',
     )
   } catch (error) {
     const reason = errnoOf(error) ?? messageOf(error)
-    return about.problem(
-      `the mirror is running, but ${place} does not respond: ${reason}`,
+    return report.problem(
+      `the mirror is running, but ${location} does not respond: ${reason}`,
       'If admin.listen has changed since the start, restart the mirror. Otherwise see its log.',
     )
   }
 }
 
-/** The mirror itself demands the same. */
-async function judgeSocketDirectory(path: string, about: FindingsAbout): Promise<Finding | undefined> {
+/** Applies the same requirements as the mirror. */
+async function checkSocketDirectory(path: string, report: FindingsAbout): Promise<Finding | undefined> {
   const directory = dirname(path)
-  const facts = await stat(directory).catch(() => undefined)
-  if (facts !== undefined && (facts.mode & 0o022) !== 0) {
-    return about.problem(
+  const stats = await stat(directory).catch(() => undefined)
+  if (stats !== undefined && (stats.mode & 0o022) !== 0) {
+    return report.problem(
       `other users can write to ${directory}, the directory of admin.listen.socket`,
       `Use a subdirectory: ${join(directory, 'terramirror', 'admin.sock')}.`,
     )
   }
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined || found.isSocket()) return undefined
-  return about.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
+  return report.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-/** What the response of `/stats` says about the last reload. Nothing before the first one. */
-function judgeLastReload(statistics: unknown): Finding[] {
-  const about = findingsAbout('reload')
-  const reload = WithReload.safeParse(statistics).data?.reload
+/** Reports the last reload from the `/stats` response. Empty if there has been no reload. */
+function checkLastReload(statistics: unknown): Finding[] {
+  const report = findingsAbout('reload')
+  const reload = ReloadStatsSchema.safeParse(statistics).data?.reload
   if (reload === undefined) return []
   const { at, error, needsRestart } = reload
   const result =
     error === null
-      ? about.ok(`the mirror reloaded its configuration at ${at}`)
-      : about.problem(
+      ? report.ok(`the mirror reloaded its configuration at ${at}`)
+      : report.problem(
           `the mirror rejected its configuration at ${at}, and still uses the previous tokens and policies: ${error}`,
           'Correct that, then send SIGHUP or restart the mirror.',
         )
   if (needsRestart.length === 0) return [result]
-  return [result, about.warning(`changes to ${needsRestart.join(', ')} are not in effect yet`, 'Restart the mirror.')]
+  return [result, report.warning(`changes to ${needsRestart.join(', ')} are not in effect yet`, 'Restart the mirror.')]
 }

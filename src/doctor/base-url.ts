@@ -9,24 +9,24 @@ import { errorOf, jsonOf, viewMirror } from './client-view.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { type Login, type MirrorResponse, requestMirror } from './mirror-request.ts'
 
-/** Where documents are requested, and as whom. Like clients, we request archives without credentials. */
-interface Visit {
+/** Where to request metadata, and with which credentials. Like clients, we request archives without credentials. */
+interface ProbeOptions {
   readonly baseUrl: URL
   readonly login: Login | undefined
   readonly signal: AbortSignal
 }
 
-/** What clients get at the base URL, perhaps through a proxy: documents, an archive, service discovery. */
+/** Checks the metadata, an archive and service discovery as clients get them, possibly through a reverse proxy. */
 export async function checkBaseUrl(
-  subject: AccessSubject,
+  inputs: AccessSubject,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout('base URL')
-  const { clientUrl: baseUrl, given, routes } = subject
+  const report = findingsAbout('base URL')
+  const { clientUrl: baseUrl, given, routes } = inputs
   if (baseUrl === undefined) {
     return [
-      about.skipped(
+      report.skipped(
         'the address for clients is not known, or the mirror is not running; give --base-url, or set publicUrl',
       ),
     ]
@@ -36,15 +36,15 @@ export async function checkBaseUrl(
   const mode = (await findAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } = token && mode !== 'none' ? await signIn({ mirror: baseUrl, mode, token }, context, signal) : {}
-  const closed = findingsAbout('base URL: documents').skipped('they require a valid token; pass --token-file FILE')
+  const needsToken = findingsAbout('base URL: documents').skipped('they require a valid token; pass --token-file FILE')
   const seen = await Promise.all([
-    mode === 'required' && !login ? closed : judgeProviders({ baseUrl, login, signal }, context),
-    judgeDiscovery(baseUrl, context, signal),
+    mode === 'required' && !login ? needsToken : checkProviders({ baseUrl, login, signal }, context),
+    checkDiscovery(baseUrl, context, signal),
   ])
   return [...findings, ...seen.flat()]
 }
 
-/** The base URL, else that of the mirror that runs on this machine. */
+/** The base URL, or else the URL of the mirror that runs on this machine. */
 export function findClientUrl({ config: { listen }, baseUrl, isRunning }: CheckContext): URL | undefined {
   if (baseUrl !== undefined) return baseUrl
   const isLocal = ['127.0.0.1', '::1', '0.0.0.0', '::', 'localhost'].includes(listen.host)
@@ -52,55 +52,57 @@ export function findClientUrl({ config: { listen }, baseUrl, isRunning }: CheckC
   return new URL(`https://localhost:${listen.port}/`)
 }
 
-async function judgeProviders(visit: Visit, context: CheckContext): Promise<readonly Finding[]> {
-  const documents = findingsAbout('base URL: documents')
-  const archives = findingsAbout('base URL: archives')
-  const cached = await findVisiblePackage(visit, context)
+async function checkProviders(probe: ProbeOptions, context: CheckContext): Promise<readonly Finding[]> {
+  const metadataReport = findingsAbout('base URL: documents')
+  const archiveReport = findingsAbout('base URL: archives')
+  const cached = await findVisiblePackage(probe, context)
   const isCached = hasPolicies(context) ? 'that this caller may see is cached' : 'is cached'
   const address = cached?.address ?? requestedProvider(context)
   if (address === undefined) {
     const { config, otherUser } = context
-    if (otherUser !== undefined) return [documents.closed(config.dataDir, otherUser)]
+    if (otherUser !== undefined) return [metadataReport.closed(config.dataDir, otherUser)]
     const text = `no provider ${isCached} yet, so no metadata was requested; name one: --provider HOST/NAMESPACE/TYPE`
-    return [documents.skipped(text), archives.skipped(`no archive ${isCached} yet`)]
+    return [metadataReport.skipped(text), archiveReport.skipped(`no archive ${isCached} yet`)]
   }
-  const directory = directoryOf(address, visit)
-  const index = await requestDocument(new URL('index.json', directory), documents, visit)
+  const directory = getProviderUrl(address, probe)
+  const index = await fetchMetadata(new URL('index.json', directory), metadataReport, probe)
   if ('finding' in index) return [index.finding]
   const listed = isJsonObject(index.document.versions) ? Object.keys(index.document.versions) : []
   const version = cached?.version ?? listed.at(-1)
-  if (version === undefined && hasPolicies(context)) return [documents.skipped('this caller sees no version')]
+  if (version === undefined && hasPolicies(context)) return [metadataReport.skipped('this caller sees no version')]
   if (version === undefined)
     return [
-      documents.problem(
+      metadataReport.problem(
         `${directory.href}index.json lists no versions`,
         'A proxy between clients and the mirror modifies responses: turn that off.',
       ),
     ]
-  const documentUrl = new URL(`${encodeURIComponent(version)}.json`, directory)
-  const response = await requestDocument(documentUrl, documents, visit)
+  const versionUrl = new URL(`${encodeURIComponent(version)}.json`, directory)
+  const response = await fetchMetadata(versionUrl, metadataReport, probe)
   if ('finding' in response) return [response.finding]
   const links = findLinks(response.document)
-  const foreign = [...links.values()].find((link) => /^[a-z][a-z\d+.-]*:|^\//i.test(link))
-  if (links.size === 0 || foreign !== undefined) {
+  const absoluteLink = [...links.values()].find((link) => /^[a-z][a-z\d+.-]*:|^\//i.test(link))
+  if (links.size === 0 || absoluteLink !== undefined) {
     const text =
-      foreign === undefined
-        ? `${documentUrl.href} names no archive`
-        : `${documentUrl.href} leads to ${foreign.slice(0, 100)}, but the mirror writes relative links only`
-    return [documents.problem(text, 'Turn off the rewriting of bodies in the proxy.')]
+      absoluteLink === undefined
+        ? `${versionUrl.href} names no archive`
+        : `${versionUrl.href} leads to ${absoluteLink.slice(0, 100)}, but the mirror writes relative links only`
+    return [metadataReport.problem(text, 'Turn off the rewriting of bodies in the proxy.')]
   }
-  const fine = documents.ok(`index.json and ${version}.json of ${address.namespace}/${address.type} arrive unchanged`)
+  const metadataOk = metadataReport.ok(
+    `index.json and ${version}.json of ${address.namespace}/${address.type} arrive unchanged`,
+  )
   const link = cached === undefined ? undefined : links.get(cached.platform)
-  if (link === undefined) return [fine, archives.skipped(`no archive ${isCached} yet`)]
-  return [fine, await judgeArchive(new URL(link, documentUrl), archives, visit.signal)]
+  if (link === undefined) return [metadataOk, archiveReport.skipped(`no archive ${isCached} yet`)]
+  return [metadataOk, await checkArchive(new URL(link, versionUrl), archiveReport, probe.signal)]
 }
 
-/** A package that a policy hides is missing for this caller, which says nothing about the proxy. */
-async function findVisiblePackage(visit: Visit, context: CheckContext): Promise<CachedPackage | undefined> {
+/** Skips packages that a policy hides from this caller, because their absence says nothing about the proxy. */
+async function findVisiblePackage(probe: ProbeOptions, context: CheckContext): Promise<CachedPackage | undefined> {
   for await (const cached of listCachedPackages(context.config.dataDir, context.log)) {
     if (!hasPolicies(context)) return cached
-    const url = new URL('index.json', directoryOf(cached.address, visit))
-    const response = await requestMirror(url, { login: visit.login }, visit.signal)
+    const url = new URL('index.json', getProviderUrl(cached.address, probe))
+    const response = await requestMirror(url, { login: probe.login }, probe.signal)
     const { versions } = jsonOf(response) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
@@ -114,7 +116,7 @@ function hasPolicies({ config }: CheckContext): boolean {
   return config.policy !== undefined || Object.keys(config.policies).length > 0
 }
 
-function directoryOf({ hostname, namespace, type }: ProviderAddress, { baseUrl }: Visit): URL {
+function getProviderUrl({ hostname, namespace, type }: ProviderAddress, { baseUrl }: ProbeOptions): URL {
   return new URL(`providers/${hostname}/${namespace}/${type}/`, baseUrl)
 }
 
@@ -132,17 +134,21 @@ function findLinks({ archives }: JsonObject): ReadonlyMap<string, string> {
   return new Map(links.flatMap(([platform, url]) => (typeof url === 'string' ? [[platform, url] as const] : [])))
 }
 
-type Requested = { readonly document: JsonObject } | { readonly finding: Finding }
+type MetadataResult = { readonly document: JsonObject } | { readonly finding: Finding }
 
 /** Clients accept only status 200 and the media type application/json. */
-async function requestDocument(url: URL, about: FindingsAbout, { login, signal }: Visit): Promise<Requested> {
+async function fetchMetadata(
+  url: URL,
+  report: FindingsAbout,
+  { login, signal }: ProbeOptions,
+): Promise<MetadataResult> {
   const response = await requestMirror(url, { login }, signal)
   const { status, headers } = response
-  const moved = describeRedirect(url, response, about)
+  const moved = describeRedirect(url, response, report)
   if (moved !== undefined) return { finding: moved }
   if (status !== 200) {
     return {
-      finding: about.problem(
+      finding: report.problem(
         `${url.href} returned status ${status}: ${errorOf(response).text}`,
         'See the logs of the mirror and the proxy.',
       ),
@@ -151,86 +157,86 @@ async function requestDocument(url: URL, about: FindingsAbout, { login, signal }
   const type = headers['content-type'] ?? 'missing'
   if (!/^application\/json *(;|$)/i.test(type)) {
     const text = `${url.href} has the media type ${type}; clients accept only application/json`
-    return { finding: about.problem(text, 'Configure the proxy to forward Content-Type unchanged.') }
+    return { finding: report.problem(text, 'Configure the proxy to forward Content-Type unchanged.') }
   }
   const encoding = headers['content-encoding'] ?? 'identity'
   if (encoding !== 'identity' && encoding !== 'gzip') {
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
-    return { finding: about.problem(text, 'Turn off this compression in the proxy.') }
+    return { finding: report.problem(text, 'Turn off this compression in the proxy.') }
   }
   const document = jsonOf(response)
   if (document !== undefined) return { document }
   return {
-    finding: about.problem(
+    finding: report.problem(
       `${url.href} is not a JSON object`,
       'A proxy between clients and the mirror modifies responses: turn that off.',
     ),
   }
 }
 
-function describeRedirect(url: URL, { status, headers }: MirrorResponse, about: FindingsAbout): Finding | undefined {
+function describeRedirect(url: URL, { status, headers }: MirrorResponse, report: FindingsAbout): Finding | undefined {
   if (status < 300 || status >= 400) return undefined
   const to = (headers.location ?? 'nowhere').replace(/[?#].*$/s, '')
-  return about.problem(
+  return report.problem(
     `${url.href} redirects to ${to}; the mirror never redirects`,
     'Remove the redirect from the proxy.',
   )
 }
 
 /** Whether the proxy leaves archives unchanged: length, ranges, no compression. */
-async function judgeArchive(url: URL, about: FindingsAbout, signal: AbortSignal): Promise<Finding> {
+async function checkArchive(url: URL, report: FindingsAbout, signal: AbortSignal): Promise<Finding> {
   const remedy = 'Turn off compression and rewriting of archives (.zip) in the proxy.'
   const head = await requestMirror(url, { method: 'HEAD' }, signal)
   const whole = await requestMirror(url, { headersOnly: true }, signal)
-  const moved = describeRedirect(url, whole, about)
+  const moved = describeRedirect(url, whole, report)
   if (moved !== undefined) return moved
   if (whole.status !== 200)
-    return about.problem(`${url.href} returned status ${whole.status}`, 'See the logs of the mirror and the proxy.')
+    return report.problem(`${url.href} returned status ${whole.status}`, 'See the logs of the mirror and the proxy.')
   if (whole.headers['content-encoding'] !== undefined) {
-    return about.problem(`archives are compressed a second time (${whole.headers['content-encoding']})`, remedy)
+    return report.problem(`archives are compressed a second time (${whole.headers['content-encoding']})`, remedy)
   }
   if (whole.headers['content-length'] === undefined) {
-    return about.problem(
+    return report.problem(
       'archives have no Content-Length, so an interrupted download looks complete to clients',
       'Turn off rewriting and chunking of archives in the proxy (in nginx: gzip and sub_filter).',
     )
   }
   if (head.status !== 200 || head.headers['content-length'] !== whole.headers['content-length']) {
     const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, but GET returned ${whole.headers['content-length']}`
-    return about.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
+    return report.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
   }
   const part = await requestMirror(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
   if (part.status !== 206) {
-    return about.warning(
+    return report.warning(
       `a range request for an archive returned status ${part.status}: interrupted downloads start again from the beginning`,
       'Configure the proxy to forward the Range header to the mirror.',
     )
   }
-  return about.ok('length, HEAD and ranges arrive unchanged, and nothing is compressed')
+  return report.ok('length, HEAD and ranges arrive unchanged, and nothing is compressed')
 }
 
-/** Needed for source addresses that begin with the mirror's own host, and by no other client. */
-async function judgeDiscovery(
+/** Service discovery is needed only for source addresses that begin with the mirror's own host. */
+async function checkDiscovery(
   baseUrl: URL,
   { config }: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout('base URL: service discovery')
+  const report = findingsAbout('base URL: service discovery')
   const url = new URL('/.well-known/terraform.json', baseUrl)
-  if (config.origins[config.defaultOrigin] === undefined) return [about.skipped('the default origin is not served')]
+  if (config.origins[config.defaultOrigin] === undefined) return [report.skipped('the default origin is not served')]
   const first = await requestMirror(url, {}, signal)
-  // Clients follow, and resolve against where they end.
+  // Clients follow the redirect, and resolve service URLs against the final URL.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
   const response = final === url ? first : await requestMirror(final, {}, signal)
   const { status, headers } = response
   const services = status === 200 ? jsonOf(response) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
-    return [about.ok(`source addresses that begin with ${url.host} lead to the mirror`)]
+    return [report.ok(`source addresses that begin with ${url.host} lead to the mirror`)]
   }
   const found = base === undefined ? `returns ${status}` : `leads to ${base.href}`
   return [
-    about.warning(
+    report.warning(
       `${url.href} ${found}: source addresses that begin with ${url.host} do not lead to the mirror`,
       `Configure the proxy to redirect it to ${new URL('.well-known/terraform.json', baseUrl).href}, unless no configuration uses such addresses.`,
     ),

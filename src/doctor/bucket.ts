@@ -14,17 +14,17 @@ export async function checkBucket(
   { config, env, isOffline }: CheckContext,
   signal: AbortSignal,
 ): Promise<Finding[]> {
-  const about = findingsAbout('bucket')
-  if (isOffline) return [about.skipped('not checked, because of --offline')]
+  const report = findingsAbout('bucket')
+  if (isOffline) return [report.skipped('not checked, because of --offline')]
   try {
     using bucket = openS3Bucket(await locateBucket(shared, config.upstream, env))
     await untilAborted(probeBucket(bucket, new FleetKeys(shared.key), { join: false }), signal)
-    return [about.ok(`${bucket.name}: permissions, conditional writes and the key are correct`)]
+    return [report.ok(`${bucket.name}: permissions, conditional writes and the key are correct`)]
   } catch (error) {
     if (!isMirrorError(error)) throw error
     const remedy = error.is('BUCKET_UNAVAILABLE')
       ? 'Check shared.endpoint, the network and the S3 server. shared.useProxy decides whether a proxy is used; loopback and upstream.noProxy bypass it.'
       : 'A replica cannot start until this is fixed. docs/high-availability.md says what the bucket needs.'
-    return [about.problem(error.message, remedy)]
+    return [report.problem(error.message, remedy)]
   }
 }

@@ -11,29 +11,29 @@ export interface CachedPackage {
 }
 
 /** The number of providers to look into, so that a large directory does not take long. */
-const MAX_LOOKS = 50
+const MAX_PROVIDERS = 50
 
 /** Finds any package in the data directory, of `host` if given. Undefined if there is none. */
 export async function findCachedPackage(dataDir: string, log: Log, host?: string): Promise<CachedPackage | undefined> {
   return (await listCachedPackages(dataDir, log, host).next()).value
 }
 
-/** One package of each of the first providers in the data directory, by the names of its files. */
+/** Yields one package for each of the first providers in the data directory. Reads only file names. */
 export async function* listCachedPackages(
   dataDir: string,
   log: Log,
   host?: string,
 ): AsyncGenerator<CachedPackage, undefined> {
   const records = new DiskRecordStore(new DurableDirectories(dataDir), log)
-  const below = (...names: string[]) => records.children(['providers', ...names]).catch(() => [])
-  let looks = 0
-  for (const hostname of host === undefined ? await below() : [host]) {
-    for (const namespace of await below(hostname)) {
-      for (const type of await below(hostname, namespace)) {
+  const listChildren = (...names: string[]) => records.children(['providers', ...names]).catch(() => [])
+  let providerCount = 0
+  for (const hostname of host === undefined ? await listChildren() : [host]) {
+    for (const namespace of await listChildren(hostname)) {
+      for (const type of await listChildren(hostname, namespace)) {
         const address = findProviderAddress({ hostname, namespace, type })
-        if (address === undefined || findProgramAt(hostname) || ++looks > MAX_LOOKS) continue
-        for (const version of await below(hostname, namespace, type, 'versions')) {
-          const [platform] = await below(hostname, namespace, type, 'versions', version, 'archives')
+        if (address === undefined || findProgramAt(hostname) || ++providerCount > MAX_PROVIDERS) continue
+        for (const version of await listChildren(hostname, namespace, type, 'versions')) {
+          const [platform] = await listChildren(hostname, namespace, type, 'versions', version, 'archives')
           if (platform === undefined) continue
           yield { address, version, platform }
           break

@@ -13,50 +13,57 @@ import { readGoRoots } from './go-roots.ts'
 
 const NEVER_MS = 2 ** 31 - 1
 
-/** Whether Terraform and OpenTofu would accept the certificate that the configuration leads to. */
+/** Checks that Terraform and OpenTofu would accept the configured or generated certificate. */
 export async function checkCertificate(context: CheckContext): Promise<readonly Finding[]> {
-  const about = findingsAbout('certificate')
+  const report = findingsAbout('certificate')
   const { tls } = context.config.listen
-  if (tls === 'off') return [judgePlain(context, about)]
+  if (tls === 'off') return [checkPlainHttp(context, report)]
   const { config, otherUser } = context
-  if (otherUser !== undefined) return [about.closed('certFile' in tls ? tls.keyFile : config.stateDir, otherUser)]
-  const findings = 'certFile' in tls ? await judgeFiles(tls, context, about) : await judgeAutomatic(context, about)
-  return findings.length > 0 ? findings : [about.ok('clients accept its chain, key, names, validity and strength')]
+  if (otherUser !== undefined) return [report.closed('certFile' in tls ? tls.keyFile : config.stateDir, otherUser)]
+  const findings =
+    'certFile' in tls
+      ? await checkCertificateFiles(tls, context, report)
+      : await checkGeneratedCertificate(context, report)
+  return findings.length > 0 ? findings : [report.ok('clients accept its chain, key, names, validity and strength')]
 }
 
-function judgePlain({ baseUrl, config }: CheckContext, about: FindingsAbout): Finding {
-  if (baseUrl !== undefined) return about.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
-  if (config.clientConfigDir !== undefined) return about.ok('none is needed, because clients connect over loopback')
-  return about.warning(
+function checkPlainHttp({ baseUrl, config }: CheckContext, report: FindingsAbout): Finding {
+  if (baseUrl !== undefined) return report.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
+  if (config.clientConfigDir !== undefined) return report.ok('none is needed, because clients connect over loopback')
+  return report.warning(
     'listen.tls is off, and clients reject a network mirror over plain http',
     'Put a TLS proxy in front of the mirror and give its address (publicUrl or --base-url), or set listen.tls to auto.',
   )
 }
 
-interface Files {
+interface TlsFiles {
   readonly certFile: string
   readonly keyFile: string
   readonly clientCaFile?: string
 }
 
-async function judgeFiles(files: Files, context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
+async function checkCertificateFiles(
+  files: TlsFiles,
+  context: CheckContext,
+  report: FindingsAbout,
+): Promise<Finding[]> {
   const { certFile } = files
-  const refused = await judgeReading(files, context, about)
+  const loadProblems = await checkFilesLoad(files, context, report)
   const chain = await readCertificates(certFile)
-  if (chain.length === 0) return refused
+  if (chain.length === 0) return loadProblems
   const { certificates: roots } = await readGoRoots(context.env)
-  const demands = {
+  const requirements = {
     names: clientNames(context),
     roots,
     now: context.now(),
     nameRemedy: `Reissue ${certFile} with these names, or point clients to a name that it covers.`,
     trustRemedy: 'Give that CA to every client, as docs/client-configuration.md says.',
   }
-  return [...refused, ...(await judgeChain(chain, demands, about))]
+  return [...loadProblems, ...(await judgeChain(chain, requirements, report))]
 }
 
-/** Why the mirror itself would refuse the files. */
-async function judgeReading(files: Files, { log }: CheckContext, about: FindingsAbout): Promise<Finding[]> {
+/** Reports why the mirror itself would reject the files. */
+async function checkFilesLoad(files: TlsFiles, { log }: CheckContext, report: FindingsAbout): Promise<Finding[]> {
   try {
     const opened = await CertificateFiles.open({ ...files, log, pollIntervalMs: NEVER_MS })
     await opened[Symbol.asyncDispose]()
@@ -65,11 +72,11 @@ async function judgeReading(files: Files, { log }: CheckContext, about: Findings
     if (!isMirrorError(error)) throw error
     const remedy =
       'Correct the file: certFile, keyFile and clientCaFile must be PEM, and the key must have no password.'
-    return [about.problem(error.message, remedy)]
+    return [report.problem(error.message, remedy)]
   }
 }
 
-/** Names that clients use, as far as the configuration tells. Loopback names tell nothing about other machines. */
+/** The host names that clients use, according to the configuration. Loopback names say nothing about other machines. */
 function clientNames({ config, baseUrl }: CheckContext): string[] {
   const { host, behindTlsProxy } = config.listen
   if (behindTlsProxy) return []
@@ -78,17 +85,17 @@ function clientNames({ config, baseUrl }: CheckContext): string[] {
   return [...new Set([...urls, ...(isOwn || urls.length > 0 ? [] : [host])].map(canonicalName))]
 }
 
-async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
+async function checkGeneratedCertificate(context: CheckContext, report: FindingsAbout): Promise<Finding[]> {
   const { config, baseUrl, now } = context
   const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
-  const more = typeof tls === 'object' && 'names' in tls ? tls.names : []
+  const extraNames = typeof tls === 'object' && 'names' in tls ? tls.names : []
   const publicUrl = config.publicUrl === undefined || behindTlsProxy ? {} : { publicUrl: config.publicUrl }
-  const configured = listConfiguredNames({ listenHost, ...publicUrl, names: more })
+  const configured = listConfiguredNames({ listenHost, ...publicUrl, names: extraNames })
   const used = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
   const unknown = used.filter((name) => !configured.includes(name))
   const findings = unknown.map((name) =>
-    about.problem(
+    report.problem(
       `clients use ${name}, and the certificate that the mirror creates does not have this name`,
       `Set publicUrl to their address, or listen.tls to { auto: true, names: [${name}] }, and restart the mirror.`,
     ),
@@ -99,46 +106,46 @@ async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Prom
   if (pem === undefined) {
     return [
       ...findings,
-      ...(findings.length > 0 ? [] : [about.ok(`it is created at the first start, for ${configured.join(', ')}`)]),
+      ...(findings.length > 0 ? [] : [report.ok(`it is created at the first start, for ${configured.join(', ')}`)]),
     ]
   }
-  const authority = parseCertificates(pem)[0]
-  if (authority === undefined || server === undefined) {
-    const file = join(directory, authority === undefined ? 'ca.pem' : 'server.pem')
+  const ca = parseCertificates(pem)[0]
+  if (ca === undefined || server === undefined) {
+    const file = join(directory, ca === undefined ? 'ca.pem' : 'server.pem')
     return [
-      about.problem(
+      report.problem(
         `${file} is missing or not a certificate`,
         `Restore ${directory} from a backup. Without one, delete the directory and give every client the new CA.`,
       ),
     ]
   }
-  const change = await judgeChange(authority, configured, about)
+  const change = await checkCaPermitsNames(ca, configured, report)
   // Names that were added later are in other certificates, which each start issues.
-  const permitted = await readPermittedNames(chain.find((each) => server.checkIssued(each)) ?? authority)
-  const demands = {
+  const permitted = await readPermittedNames(chain.find((each) => server.checkIssued(each)) ?? ca)
+  const requirements = {
     names: configured.filter((name) => isPermitted(name, permitted)),
-    roots: [authority],
+    roots: [ca],
     now: now(),
     nameRemedy: 'Restart the mirror: it creates a certificate with these names.',
     trustRemedy: 'Restart the mirror: it creates another certificate.',
     timeRemedy:
       'Correct the clock if it is wrong. Then restart the mirror: it creates certificates that are valid now.',
   }
-  return [...findings, ...change, ...(await judgeChain(chain, demands, about))]
+  return [...findings, ...change, ...(await judgeChain(chain, requirements, report))]
 }
 
-/** A name that the authority may not sign for means another CA certificate at the next start. */
-async function judgeChange(
-  authority: X509Certificate,
+/** If the CA may not sign for a name, the next start reissues the CA certificate. */
+async function checkCaPermitsNames(
+  ca: X509Certificate,
   configured: readonly string[],
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Promise<Finding[]> {
-  const permitted = await readPermittedNames(authority)
-  const refused = configured.filter((name) => !isPermitted(name, permitted))
-  if (refused.length === 0) return []
+  const permitted = await readPermittedNames(ca)
+  const notPermitted = configured.filter((name) => !isPermitted(name, permitted))
+  if (notPermitted.length === 0) return []
   return [
-    about.warning(
-      `the mirror's CA is not allowed to sign for ${refused.join(', ')}: the next start reissues its certificate, and the other names keep working`,
+    report.warning(
+      `the mirror's CA is not allowed to sign for ${notPermitted.join(', ')}: the next start reissues its certificate, and the other names keep working`,
       'After that start, give the new ca.pem to the clients that use these names.',
     ),
   ]

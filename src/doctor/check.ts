@@ -9,29 +9,29 @@ export interface Check {
 }
 
 /**
- * Runs checks at the same time and gives their findings in the order of the checks. Each has `limitMs`; one that fails
- * or does not end is a finding itself, and does not hide the others.
+ * Runs checks concurrently, each with its own timeout, and returns their findings in the order of the checks. A check
+ * that throws or times out becomes a finding, and does not hide the others.
  */
-export async function runChecks(checks: readonly Check[], limitMs: number): Promise<Finding[]> {
-  const findings = await Promise.all(checks.map((check) => runCheck(check, limitMs)))
+export async function runChecks(checks: readonly Check[], timeoutMs: number): Promise<Finding[]> {
+  const findings = await Promise.all(checks.map((check) => runCheck(check, timeoutMs)))
   return findings.flat()
 }
 
-async function runCheck({ name, run }: Check, limitMs: number): Promise<readonly Finding[]> {
-  const about = findingsAbout(name)
-  const signal = AbortSignal.timeout(limitMs)
+async function runCheck({ name, run }: Check, timeoutMs: number): Promise<readonly Finding[]> {
+  const report = findingsAbout(name)
+  const signal = AbortSignal.timeout(timeoutMs)
   const hanging = 'Check whether the disk or the network is hanging.'
   try {
     const running = run(signal)
-    // A moment later than the signal, because what the check has found until then says more.
-    if (await settledWithin(running, limitMs + 500)) return await running
-    return [about.problem(`no result after ${limitMs / 1000} s`, hanging)]
+    // Wait a little longer than the signal, because the check's partial findings are more useful than a timeout.
+    if (await settledWithin(running, timeoutMs + 500)) return await running
+    return [report.problem(`no result after ${timeoutMs / 1000} s`, hanging)]
   } catch (error) {
-    return [about.problem(textOf(error), signal.aborted ? hanging : 'This is unexpected: please report it.')]
+    return [report.problem(describeError(error), signal.aborted ? hanging : 'This is unexpected: please report it.')]
   }
 }
 
-function textOf(error: unknown): string {
+function describeError(error: unknown): string {
   if (isMirrorError(error)) return error.message
   const code = error instanceof Error && 'code' in error ? ` (${String(error.code)})` : ''
   return error instanceof Error ? `${error.message}${code}` : String(error)

@@ -5,79 +5,79 @@ import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
 import type { ClientFile } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-const about = findingsAbout('client file')
+const report = findingsAbout('client file')
 
-/** Whether the directories that a client's configuration names are on this machine, and can be used. */
+/** Checks that the directories named in a CLI configuration exist on this machine and are usable. */
 export async function judgeDirectories(file: ClientFile): Promise<Finding[]> {
   const { pluginCache, installations } = file.settings
   const [installation] = installations
   const mirrors = installation?.methods.filter(({ kind }) => kind === 'filesystem_mirror') ?? []
   const found = await Promise.all([
-    pluginCache === undefined ? undefined : judgeCache(pluginCache, file),
-    ...mirrors.map(({ place }) => judgeFilesystemMirror(place, file)),
-    ...[...(installation?.overrides.values() ?? [])].map((directory) => judgeOverride(directory, file)),
+    pluginCache === undefined ? undefined : checkPluginCache(pluginCache, file),
+    ...mirrors.map(({ place }) => checkFilesystemMirror(place, file)),
+    ...[...(installation?.overrides.values() ?? [])].map((directory) => checkDevOverride(directory, file)),
   ])
   return found.filter((finding) => finding !== undefined)
 }
 
-/** The only path in which clients expand environment variables. */
-async function judgeCache({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+/** The plugin cache is the only path in which clients expand environment variables. */
+async function checkPluginCache({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
   const { env } = file.context
   const directory = text.replace(/\$(?:\{(\w+)\}|(\w+))/g, (_, braced = '', plain = '') => env[braced || plain] ?? '')
   if (directory === '') return undefined
   const where = `${file.place(line)}: the plugin cache ${directory}`
-  const fault = findPathFault(directory, '$HOME')
-  if (fault !== undefined) return about.warning(`${where} ${fault.text}`, fault.remedy)
-  const state = await lookAt(directory, constants.R_OK | constants.W_OK | constants.X_OK)
+  const fault = findPathProblem(directory, '$HOME')
+  if (fault !== undefined) return report.warning(`${where} ${fault.text}`, fault.remedy)
+  const state = await getDirectoryState(directory, constants.R_OK | constants.W_OK | constants.X_OK)
   switch (state) {
     case 'usable':
       return undefined
     case 'missing':
-      return about.warning(
+      return report.warning(
         `${where} does not exist, so every client command prints an error`,
         `Create it (mkdir -p ${directory}), or remove plugin_cache_dir.`,
       )
     case 'file':
-      return about.problem(`${where} is not a directory`, 'Set plugin_cache_dir to a directory, or remove it.')
+      return report.problem(`${where} is not a directory`, 'Set plugin_cache_dir to a directory, or remove it.')
     case 'closed':
-      return about.warning(
+      return report.warning(
         `${where} cannot be written by this user`,
         `Give the users who run the client write access to ${directory}.`,
       )
   }
 }
 
-async function judgeFilesystemMirror({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+async function checkFilesystemMirror({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
   const where = `${file.place(line)}: the filesystem_mirror ${text}`
-  const fault = findPathFault(text, 'the absolute path')
-  if (fault !== undefined) return about.problem(`${where} ${fault.text}`, fault.remedy)
-  const state = await lookAt(text, constants.R_OK | constants.X_OK)
+  const fault = findPathProblem(text, 'the absolute path')
+  if (fault !== undefined) return report.problem(`${where} ${fault.text}`, fault.remedy)
+  const state = await getDirectoryState(text, constants.R_OK | constants.X_OK)
   const remedy = 'Create the directory, correct its path, or remove the filesystem_mirror.'
   if (state === 'missing')
-    return about.problem(`${where} does not exist, so clients fail for each provider that they look up there`, remedy)
-  if (state === 'file') return about.problem(`${where} is not a directory`, remedy)
+    return report.problem(`${where} does not exist, so clients fail for each provider that they look up there`, remedy)
+  if (state === 'file') return report.problem(`${where} is not a directory`, remedy)
   if (state === 'closed')
-    return about.problem(
+    return report.problem(
       `${where} cannot be read by this user`,
       `Give the users who run the client read access to ${text}.`,
     )
   if (await hasProviders(text)) return undefined
-  return about.warning(
+  return report.warning(
     `${where} has no HOST/NAMESPACE/TYPE directories, where clients look for providers`,
     'Fill it with: terraform providers mirror DIR.',
   )
 }
 
-async function judgeOverride({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
-  if (text.includes('$') || (await lookAt(text, constants.R_OK)) !== 'missing') return undefined
-  return about.warning(
+async function checkDevOverride({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
+  if (text.includes('$') || (await getDirectoryState(text, constants.R_OK)) !== 'missing') return undefined
+  return report.warning(
     `${file.place(line)}: the directory ${text} of dev_overrides does not exist`,
     'Build the provider there.',
   )
 }
 
-/** Why clients may read a path differently than its author. */
-function findPathFault(path: string, instead: string): { text: string; remedy: string } | undefined {
+/** Explains why clients may interpret a path differently than its author intended. */
+function findPathProblem(path: string, instead: string): { text: string; remedy: string } | undefined {
   if (/\p{Cc}/u.test(path)) {
     return {
       text: 'contains a control character, because a backslash starts an escape',
@@ -97,10 +97,10 @@ function findPathFault(path: string, instead: string): { text: string; remedy: s
   return { text: 'is relative to the directory in which the client is started', remedy: 'Write the absolute path.' }
 }
 
-async function lookAt(path: string, rights: number): Promise<'usable' | 'missing' | 'file' | 'closed'> {
+async function getDirectoryState(path: string, permissions: number): Promise<'usable' | 'missing' | 'file' | 'closed'> {
   try {
     if (!(await stat(path)).isDirectory()) return 'file'
-    await access(path, rights)
+    await access(path, permissions)
     return 'usable'
   } catch (error) {
     return errnoOf(error) === 'ENOENT' ? 'missing' : 'closed'

@@ -4,24 +4,23 @@ import { displayHostname, parseHostname } from '../terraform/protocol/hostname.t
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-const about = findingsAbout('client file')
+const report = findingsAbout('client file')
 const SERVICES = { 'providers.v1': 'providers', 'modules.v1': 'modules' } as const
 
-/** The rules of `host` blocks. */
 export function judgeHosts(file: ClientFile): ClientFileFindings {
-  const judged = file.settings.hosts.map((block) => judgeHost(block, file))
+  const results = file.settings.hosts.map((block) => checkHostBlock(block, file))
   return {
-    findings: judged.flatMap(({ findings }) => findings),
-    mirrors: judged.flatMap(({ mirrors }) => mirrors),
+    findings: results.flatMap(({ findings }) => findings),
+    mirrors: results.flatMap(({ mirrors }) => mirrors),
   }
 }
 
-function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile): ClientFileFindings {
+function checkHostBlock({ label, line, services }: HostBlock, { place }: ClientFile): ClientFileFindings {
   const where = place(line)
   const host = unlessInvalid(() => parseHostname(label))
   if (host === undefined) {
     const remedy = 'Use the host name of a registry, such as registry.terraform.io.'
-    return { findings: [about.problem(`${where}: "${label}" is not a valid host name`, remedy)], mirrors: [] }
+    return { findings: [report.problem(`${where}: "${label}" is not a valid host name`, remedy)], mirrors: [] }
   }
   const findings: Finding[] = []
   const mirrors: URL[] = []
@@ -30,20 +29,20 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
     if (text === undefined) {
       if (services.size === 0) continue
       findings.push(
-        about.warning(
+        report.warning(
           `${where}: the host block of ${displayHostname(host)} lacks ${name}; it replaces service discovery, so ${kind} of that host cannot be found`,
           `Add "${name}" = "https://MIRROR/v1/${kind}/${host}/".`,
         ),
       )
       continue
     }
-    const judged = judgeService(text, { name, kind, host, where })
-    if (judged instanceof URL) mirrors.push(judged)
-    else if (judged !== undefined) findings.push(judged)
+    const result = checkServiceUrl(text, { name, kind, host, where })
+    if (result instanceof URL) mirrors.push(result)
+    else if (result !== undefined) findings.push(result)
   }
   if (services.size === 0) {
     findings.push(
-      about.problem(
+      report.problem(
         `${where}: the host block names no services, so the host offers none`,
         'To get a block that does, run: terramirror client-config --protocol host.',
       ),
@@ -52,24 +51,25 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
   return { findings, mirrors }
 }
 
-/** The base URL of the mirror that a service leads to, or what is wrong. Undefined if it leads somewhere else. */
-function judgeService(
+/** Returns the base URL of the service's mirror, a finding if the URL is wrong, or undefined if it points elsewhere. */
+function checkServiceUrl(
   text: string,
   { name, kind, host, where }: { name: string; kind: string; host: string; where: string },
 ): URL | Finding | undefined {
   const url = URL.parse(text)
   const isHttp = url !== null && /^https?:$/.test(url.protocol)
-  if (!isHttp) return about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${kind}/${host}/.`)
+  if (!isHttp)
+    return report.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${kind}/${host}/.`)
   const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${kind}/([^/]+)(/?)$`).exec(url.pathname) ?? []
   if (base === undefined) return undefined
   if (slash === '') {
-    return about.problem(
+    return report.problem(
       `${where}: the URL of ${name} does not end with a slash, so clients drop its last path segment`,
       `Write ${url.protocol}//${url.host}${url.pathname}/`,
     )
   }
   if (servedHost !== host) {
-    return about.problem(
+    return report.problem(
       `${where}: ${name} of ${host} leads to ${servedHost}`,
       `Write https://${url.host}${base}v1/${kind}/${host}/; one block for each registry.`,
     )

@@ -5,37 +5,39 @@ import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.t
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-const about = findingsAbout('client file')
+const report = findingsAbout('client file')
 
-/** The rules of `provider_installation`, which clients apply silently. */
+/** Checks `provider_installation` against the rules that clients apply silently. */
 export function judgeInstallation(file: ClientFile): ClientFileFindings {
   const [installation, second] = file.settings.installations
   if (installation === undefined) return { findings: [], mirrors: [] }
   const findings: Finding[] = []
   if (second !== undefined) {
     findings.push(
-      about.problem(
+      report.problem(
         `${file.place(second.line)}: clients reject a second provider_installation block`,
         'Combine them into one.',
       ),
     )
   }
   const { methods } = installation
-  const judged = methods.filter(({ kind }) => kind === 'network_mirror').map(({ place }) => judgeUrl(place, file))
+  const results = methods
+    .filter(({ kind }) => kind === 'network_mirror')
+    .map(({ place }) => checkMirrorUrl(place, file))
   findings.push(
-    ...judged.flatMap((each) => each.findings),
-    ...methods.flatMap(({ include, exclude }) => judgePatterns([...include, ...exclude], file)),
-    ...judgeOverrides(installation, file),
-    ...judgeOrder(methods, file),
-    ...judgeDirect(methods, file),
+    ...results.flatMap((each) => each.findings),
+    ...methods.flatMap(({ include, exclude }) => checkPatterns([...include, ...exclude], file)),
+    ...checkDevOverrides(installation, file),
+    ...checkMethodOrder(methods, file),
+    ...checkDirectMethod(methods, file),
   )
-  return { findings, mirrors: judged.flatMap((each) => each.mirrors) }
+  return { findings, mirrors: results.flatMap((each) => each.mirrors) }
 }
 
-function judgeUrl({ text, line }: PlacedText, { place }: ClientFile): ClientFileFindings {
+function checkMirrorUrl({ text, line }: PlacedText, { place }: ClientFile): ClientFileFindings {
   const where = place(line)
   const problem = (fault: string, remedy: string) => ({
-    findings: [about.problem(`${where}: ${fault}`, remedy)],
+    findings: [report.problem(`${where}: ${fault}`, remedy)],
     mirrors: [],
   })
   if (/\$\w|[${%]\{|%\w+%/.test(text)) {
@@ -65,30 +67,30 @@ function judgeUrl({ text, line }: PlacedText, { place }: ClientFile): ClientFile
     )
   }
   const base = new URL('../', url)
-  const query = url.search === '' ? [] : [about.warning(`${where}: clients drop the query of the url`, 'Remove it.')]
+  const query = url.search === '' ? [] : [report.warning(`${where}: clients drop the query of the url`, 'Remove it.')]
   base.search = ''
   return { findings: query, mirrors: [base] }
 }
 
-function judgePatterns(patterns: readonly PlacedText[], { place, registry }: ClientFile): Finding[] {
+function checkPatterns(patterns: readonly PlacedText[], { place, registry }: ClientFile): Finding[] {
   return patterns.flatMap(({ text, line }) => {
     const pattern = parsePattern(text, registry)
     if (typeof pattern !== 'string') return []
     const fault = `${place(line)}: clients reject the pattern ${JSON.stringify(text)}: ${pattern}; they ignore the whole installation method`
-    return [about.problem(fault, 'Use a pattern such as "registry.terraform.io/*/*".')]
+    return [report.problem(fault, 'Use a pattern such as "registry.terraform.io/*/*".')]
   })
 }
 
-function judgeOverrides({ overrides }: Installation, { place }: ClientFile): Finding[] {
+function checkDevOverrides({ overrides }: Installation, { place }: ClientFile): Finding[] {
   const [first] = overrides.values()
   if (first === undefined) return []
   const names = [...overrides.keys()].join(', ')
   const text = `${place(first.line)}: dev_overrides takes ${names} from a directory, without version, hash or mirror`
-  return [about.warning(text, 'Remove it unless you are developing that provider.')]
+  return [report.warning(text, 'Remove it unless you are developing that provider.')]
 }
 
 /** Clients merge the versions of all sources, and take a package from the first that has it. */
-function judgeOrder(methods: readonly InstallationMethod[], { place }: ClientFile): Finding[] {
+function checkMethodOrder(methods: readonly InstallationMethod[], { place }: ClientFile): Finding[] {
   const network = methods.findIndex(({ kind }) => kind === 'network_mirror')
   if (network < 0) return []
   return methods.flatMap(({ kind, line, include, exclude }, index) => {
@@ -99,7 +101,7 @@ function judgeOrder(methods: readonly InstallationMethod[], { place }: ClientFil
         : 'is searched in addition to the mirror'
     const text = `${place(line)}: filesystem_mirror ${order}; versions of both are mixed`
     return [
-      about.warning(
+      report.warning(
         text,
         'Give it an include list, and give the network_mirror the same list as exclude; or remove it.',
       ),
@@ -108,7 +110,7 @@ function judgeOrder(methods: readonly InstallationMethod[], { place }: ClientFil
 }
 
 /** Whether clients find every provider that the mirror serves, and request it nowhere else. */
-function judgeDirect(methods: readonly InstallationMethod[], file: ClientFile): Finding[] {
+function checkDirectMethod(methods: readonly InstallationMethod[], file: ClientFile): Finding[] {
   const network = methods.find(({ kind }) => kind === 'network_mirror')
   const direct = methods.find(({ kind }) => kind === 'direct')
   if (network === undefined) return []
@@ -120,7 +122,7 @@ function judgeDirect(methods: readonly InstallationMethod[], file: ClientFile): 
     const included = network.include.map(({ text }) => text).join(', ')
     const limits = included === '' ? 'excludes some providers' : `is limited to ${included}`
     const text = `${place(network.line)}: network_mirror ${limits}, and without direct clients find no other provider`
-    return [about.warning(text, 'Add a direct block that excludes the same, or remove the limit.')]
+    return [report.warning(text, 'Add a direct block that excludes the same, or remove the limit.')]
   }
   const twice = served.filter((provider) => rules.asks(network, provider) && rules.asks(direct, provider))
   if (twice.length === 0) return []
@@ -128,10 +130,10 @@ function judgeDirect(methods: readonly InstallationMethod[], file: ClientFile): 
   const missing = withoutCovered(twice).map(formatPattern)
   const list = [...direct.exclude.map(({ text }) => text), ...missing].map((pattern) => `"${pattern}"`).join(', ')
   const text = `${place(direct.line)}: direct does not exclude ${hosts}, which the mirror serves: clients contact the origin too, and fail if they cannot reach it`
-  return [about.warning(text, `Write direct { exclude = [${list}] }.`)]
+  return [report.warning(text, `Write direct { exclude = [${list}] }.`)]
 }
 
-/** A network mirror cannot serve hosts with a port; patterns name no host. */
+/** Omits wildcard origins, and hosts with a port, which a network mirror cannot serve. */
 function servedOrigins({ context: { config } }: ClientFile): string[] {
   return Object.keys(config.origins).filter((host) => !host.startsWith('*.') && !host.includes(':'))
 }

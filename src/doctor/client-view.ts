@@ -15,21 +15,20 @@ import { judgeChain } from './go-certificate.ts'
 import { readGoRoots } from './go-roots.ts'
 import { createLogin, type MirrorResponse, requestMirror } from './mirror-request.ts'
 
-/** What was found at the address of a mirror. */
 export interface View {
   readonly findings: readonly Finding[]
   /** A Terramirror responds there, so further checks can use it. */
   readonly isOurs: boolean
 }
 
-/** Whether a mirror responds at a base URL, and whether clients of this machine would trust what it shows. */
+/** Checks that a mirror responds at a base URL, and that clients on this machine would trust its certificate. */
 export async function viewMirror(url: URL, name: string, context: CheckContext, signal: AbortSignal): Promise<View> {
-  const about = findingsAbout(name)
+  const report = findingsAbout(name)
   const baseUrl = withoutCredentials(url)
   if (baseUrl.protocol === 'http:') {
     const text = `${baseUrl.href} is plain http, which clients reject for a network mirror`
     return {
-      findings: [about.problem(text, 'Use the https address of the TLS proxy, or set listen.tls to auto.')],
+      findings: [report.problem(text, 'Use the https address of the TLS proxy, or set listen.tls to auto.')],
       isOurs: false,
     }
   }
@@ -37,16 +36,16 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
   try {
     response = await requestHealth(url, context, signal)
   } catch (error) {
-    return { findings: [describeSilence(error, baseUrl, about)], isOurs: false }
+    return { findings: [describeConnectionFailure(error, baseUrl, report)], isOurs: false }
   }
-  const trust = await judgeTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
-  const fault = describeResponse(response, baseUrl, about)
-  if (fault !== undefined && !(await isPublished(response, baseUrl, signal)))
+  const trust = await checkTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
+  const fault = describeResponse(response, baseUrl, report)
+  if (fault !== undefined && !(await isBehindGateway(response, baseUrl, signal)))
     return { findings: [...trust, fault], isOurs: false }
-  return { findings: [...trust, about.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
+  return { findings: [...trust, report.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
 }
 
-/** The mirror responds without credentials, but a proxy in front of it may want those in the URL. */
+/** The mirror responds without credentials, but a reverse proxy may require the credentials in the URL. */
 async function requestHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorResponse> {
   const health = new URL('healthz', withoutCredentials(url))
   const response = await requestMirror(health, {}, signal)
@@ -56,50 +55,53 @@ async function requestHealth(url: URL, context: CheckContext, signal: AbortSigna
   )
 }
 
-/** A gateway may return 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
-async function isPublished(health: MirrorResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+/**
+ * A gateway may return 404 for `/healthz`, and forward only the paths that clients use. The error response at one of
+ * those paths then identifies the mirror.
+ */
+async function isBehindGateway(health: MirrorResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
   if (health.status !== 404 || errorOf(health).code !== undefined) return false
   const response = await requestMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
   return response !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(response).code ?? '')
 }
 
-function describeSilence(error: unknown, { href, hostname, port }: URL, about: FindingsAbout): Finding {
+function describeConnectionFailure(error: unknown, { href, hostname, port }: URL, report: FindingsAbout): Finding {
   const code = errnoOf(error) ?? messageOf(error)
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
-    return about.problem(
+    return report.problem(
       `${href} speaks plain http, and clients need https`,
       'Set listen.tls to auto, or point clients to the address of the TLS proxy.',
     )
   }
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') {
-    return about.problem(
+    return report.problem(
       `the name ${hostname} cannot be resolved (${code})`,
       'Add it to the DNS server that clients use, or correct publicUrl or --base-url.',
     )
   }
   if (code === 'ECONNREFUSED') {
-    return about.problem(
+    return report.problem(
       `nothing listens at ${hostname} port ${port || 443}`,
       'Start the mirror or its proxy. For clients on other machines, set listen.host to 0.0.0.0.',
     )
   }
-  return about.problem(
+  return report.problem(
     `${href} does not respond: ${code}`,
     'If there is a firewall or load balancer in between, see its log.',
   )
 }
 
-async function judgeTrust(
+async function checkTrust(
   baseUrl: URL,
   { chain }: MirrorResponse,
   context: CheckContext,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Promise<readonly Finding[]> {
   const { config, env, now } = context
   const { certificates, problem } = await readGoRoots(env)
-  const authority = parseCertificates(await readAuthority(baseUrl, context))
-  // Behind another mirror's certificate, ours would be the wrong thing to trust.
-  const own = authority.filter((each) => chain.some((shown) => shown.checkIssued(each)))
+  const caCertificates = parseCertificates(await readMirrorCa(baseUrl, context))
+  // Ignore our CA if the certificate belongs to another mirror.
+  const own = caCertificates.filter((each) => chain.some((shown) => shown.checkIssued(each)))
   const name = bareHostname(baseUrl)
   const bundle = join(trustDirectoryOf(config), 'ca-bundle.pem')
   const setting =
@@ -107,20 +109,20 @@ async function judgeTrust(
       ? `export SSL_CERT_FILE=${bundle}`
       : 'set SSL_CERT_FILE to a file that contains it and the public roots'
   const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`
-  const demands = {
+  const requirements = {
     names: [name],
     roots: certificates,
     now: now(),
     trustRemedy,
     nameRemedy: `Set publicUrl or listen.tls: { auto: true, names: [${name}] }; with your own certificate, reissue it with this name.`,
   }
-  const findings = await judgeChain([...chain, ...own], demands, about)
-  if (problem !== undefined) findings.push(about.problem(problem, 'Set the variable to a PEM file, or unset it.'))
-  return findings.length > 0 ? findings : [about.ok('clients on this machine accept it')]
+  const findings = await judgeChain([...chain, ...own], requirements, report)
+  if (problem !== undefined) findings.push(report.problem(problem, 'Set the variable to a PEM file, or unset it.'))
+  return findings.length > 0 ? findings : [report.ok('clients on this machine accept it')]
 }
 
-/** The authority of this mirror, in PEM: from its file, or from the mirror itself if the file is closed to this user. */
-async function readAuthority(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
+/** The mirror's CA in PEM, from its file. If this user cannot read that file, fetches the CA from the mirror. */
+async function readMirrorCa(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
   const request = () => requestMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
   const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
   if (response !== undefined) return decode(response)
@@ -130,36 +132,36 @@ async function readAuthority(baseUrl: URL, { config, otherUser }: CheckContext):
 function describeResponse(
   response: MirrorResponse,
   { href, pathname }: URL,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Finding | undefined {
   const { status, headers } = response
   if (isHealthy(response)) return undefined
   if (status >= 300 && status < 400) {
-    return about.problem(
-      `${href} redirects to ${redacted(headers.location)}`,
+    return report.problem(
+      `${href} redirects to ${redactLocation(headers.location)}`,
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
   if (headers['x-request-id'] !== undefined && errorOf(response).code === 'ROUTE_NOT_FOUND') {
-    return about.problem(
+    return report.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
     )
   }
   if (errorOf(response).code === 'UNAUTHORIZED') {
-    return about.problem(
+    return report.problem(
       `${href} is the mirror's admin port`,
       'Use its port for clients (listen.port, 8443 by default).',
     )
   }
   if (status === 401 || status === 403) {
-    return about.problem(
+    return report.problem(
       `${href} returns ${status}: a proxy in front of the mirror requires credentials or denies access`,
       'See docs/client-configuration.md about credentials: clients request archives without a token.',
     )
   }
   const kind = headers['content-type'] ?? 'no media type'
-  return about.problem(
+  return report.problem(
     `${href}healthz returned status ${status} (${kind}), which did not come from this mirror`,
     'Check the base URL and its path, and that the proxy forwards to the mirror.',
   )
@@ -180,7 +182,7 @@ export function jsonOf(response: MirrorResponse): JsonObject | undefined {
   return parseJsonObject(decode(response))
 }
 
-/** What an error response says; it has a `code` only if it comes from the mirror. */
+/** `code` is set only if the error response comes from the mirror. */
 export function errorOf(response: MirrorResponse): { code: string | undefined; text: string } {
   const { code, error } = jsonOf(response) ?? {}
   return {
@@ -189,6 +191,6 @@ export function errorOf(response: MirrorResponse): { code: string | undefined; t
   }
 }
 
-function redacted(location: string | undefined): string {
+function redactLocation(location: string | undefined): string {
   return (location ?? 'nowhere').replace(/[?#].*$/s, '').replace(/\/\/[^/@]*@/, '//')
 }

@@ -3,36 +3,36 @@ import { join } from 'node:path'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** The header counts whole seconds, and a response takes time. */
+/** The `Date` header has whole seconds, and a response takes time. */
 const TOLERANCE_MS = 30_000
-/** From here on, certificates and signatures of today are refused. */
-const DANGER_MS = 10 * 60_000
+/** Beyond this skew, newly issued certificates and signatures are rejected. */
+const CRITICAL_SKEW_MS = 10 * 60_000
 
 /**
- * Compares this machine's clock with those of the origins (milliseconds since 1970; the median, because one may be wrong),
- * or with the files that the mirror wrote last.
+ * Compares this machine's clock with the origins' clocks, or else with the files that the mirror wrote last. `dates`
+ * are in milliseconds since 1970. Their median is used, because one origin may be wrong.
  */
 export async function judgeClock(dates: readonly number[], { config, now }: CheckContext): Promise<Finding> {
-  const about = findingsAbout('clock')
+  const report = findingsAbout('clock')
   const here = now()
   const remedy = 'Set the clock (NTP). In a virtual machine or container, set the clock of its host.'
   const sorted = dates.map((date) => here.getTime() - date).sort((a, b) => a - b)
   const ahead = sorted[Math.floor((sorted.length - 1) / 2)]
   if (ahead === undefined) {
     const written = await findNewest(config.dataDir)
-    if (written !== undefined && written.at - here.getTime() > DANGER_MS) {
+    if (written !== undefined && written.at - here.getTime() > CRITICAL_SKEW_MS) {
       const at = new Date(written.at).toISOString()
-      return about.problem(`the time here is ${here.toISOString()}, but ${written.file} was written at ${at}`, remedy)
+      return report.problem(`the time here is ${here.toISOString()}, but ${written.file} was written at ${at}`, remedy)
     }
-    return about.skipped(`the time here is ${here.toISOString()}; no origin sent a time to compare it with`)
+    return report.skipped(`the time here is ${here.toISOString()}; no origin sent a time to compare it with`)
   }
   const amount = `${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? 'ahead of' : 'behind'} the origins`
-  if (Math.abs(ahead) > DANGER_MS) {
+  if (Math.abs(ahead) > CRITICAL_SKEW_MS) {
     const text = `${here.toISOString()} is ${amount}: certificates, signatures and caches are checked against a wrong time`
-    return about.problem(text, remedy)
+    return report.problem(text, remedy)
   }
-  if (Math.abs(ahead) > TOLERANCE_MS) return about.warning(`${here.toISOString()} is ${amount}`, remedy)
-  return about.ok(`it agrees with the origins (${Math.round(Math.abs(ahead) / 1000)} s apart)`)
+  if (Math.abs(ahead) > TOLERANCE_MS) return report.warning(`${here.toISOString()} is ${amount}`, remedy)
+  return report.ok(`it agrees with the origins (${Math.round(Math.abs(ahead) / 1000)} s apart)`)
 }
 
 /** The lock is touched every few seconds while the mirror runs. */

@@ -30,7 +30,10 @@ interface Options extends ConfigOptions {
   readonly json: boolean
 }
 
-/** `terramirror doctor`: looks for what goes wrong in practice, whether the mirror runs or not. Changes nothing, but may renew a login. */
+/**
+ * `terramirror doctor` looks for common problems, whether or not the mirror is running. It changes nothing, but may
+ * renew a login.
+ */
 export function addDoctor(program: Command): void {
   const command = addConfigOptions(program.command('doctor'))
   addMirrorOptions(command, 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
@@ -46,25 +49,25 @@ export function addDoctor(program: Command): void {
     .option('--offline', 'do not contact origins or OIDC issuers, except for the token of exec', false)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', EXAMPLES)
-    .action(examineAndTell)
+    .action(runDoctor)
 }
 
-async function examineAndTell(options: Options, command: Command): Promise<void> {
+async function runDoctor(options: Options, command: Command): Promise<void> {
   const { config: file, set, clientConfig: clientFile, offline: isOffline, provider: providers, json } = options
   // The checks use parts of the server, which other commands should not load.
   const { examine, isProviderText } = await import('./examination.ts')
   if (!providers.every(isProviderText))
     throw wrongUse('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
   const baseUrl = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl)
-  const place = { file, set, cwd: process.cwd(), env: process.env }
+  const loadOptions = { file, set, cwd: process.cwd(), env: process.env }
   const isFlag = (name: string) => command.getOptionValueSource(name) === 'cli'
   // TERRAMIRROR_TOKEN_FILE is only for the mirror of `exec`.
   const tokenFile = isFlag('tokenFile') ? options.tokenFile : undefined
   const exec = { choose: () => chooseMirror(command), isRequested: isFlag('mirror') || isFlag('local') }
-  const findings = await examine({ ...place, clientFile, tokenFile, baseUrl, isOffline, providers, exec })
-  const isWell = findings.every(({ verdict }) => verdict !== 'problem')
-  await (json ? printJson({ well: isWell, findings }) : print(formatFindings(findings)))
-  if (!isWell) process.exitCode = 1
+  const findings = await examine({ ...loadOptions, clientFile, tokenFile, baseUrl, isOffline, providers, exec })
+  const isHealthy = findings.every(({ verdict }) => verdict !== 'problem')
+  await (json ? printJson({ well: isHealthy, findings }) : print(formatFindings(findings)))
+  if (!isHealthy) process.exitCode = 1
 }
 
 function readBaseUrl(text: string): URL {
@@ -86,9 +89,9 @@ export function formatFindings(findings: readonly Finding[]): string {
     return `${MARKS[verdict]}  ${check}: ${oneLine}\n`
   })
   const count = (verdict: Finding['verdict']) => findings.filter((each) => each.verdict === verdict).length
-  const sum =
+  const summary =
     count('problem') === 0 && count('warning') === 0
       ? 'no problems found'
       : `${count('problem')} wrong, ${pluralize(count('warning'), 'warning')}`
-  return `${lines.join('')}${sum}\n`
+  return `${lines.join('')}${summary}\n`
 }

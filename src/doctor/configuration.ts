@@ -10,29 +10,31 @@ import { findOtherUser } from './other-user.ts'
 const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
 const LEAVE_IT = 'If this is intended, no action is needed.'
 
-/** The configuration as the mirror would read it, if it can; a finding for each thing that is wrong with it. */
+/**
+ * Loads the configuration as the mirror would, with a finding for each problem. `config` is undefined if that fails.
+ */
 export async function readConfigured(
-  place: LoadOptions,
+  options: LoadOptions,
 ): Promise<{ readonly config: Config | undefined; readonly findings: readonly Finding[] }> {
-  const about = findingsAbout('configuration')
-  const name = place.file ?? findConfigFile(place.cwd)
-  const isThere = place.file !== undefined || existsSync(resolve(place.cwd, name))
-  const found = isThere ? `${name} is valid` : 'there is no config.yaml here, so the defaults apply'
-  const user = await findOtherUser(resolve(place.cwd, name))
+  const report = findingsAbout('configuration')
+  const name = options.file ?? findConfigFile(options.cwd)
+  const exists = options.file !== undefined || existsSync(resolve(options.cwd, name))
+  const found = exists ? `${name} is valid` : 'there is no config.yaml here, so the defaults apply'
+  const user = await findOtherUser(resolve(options.cwd, name))
   if (user !== undefined) {
     const fault = `${name} cannot be read by this user, so nothing can be examined`
-    return { config: undefined, findings: [about.problem(fault, `Run as ${user}.`)] }
+    return { config: undefined, findings: [report.problem(fault, `Run as ${user}.`)] }
   }
   try {
     const warnings: string[] = []
-    const config = await loadConfig({ ...place, onWarning: (text) => warnings.push(text) })
-    const warn = (text: string) => about.warning(text, config.accessWarnings?.includes(text) ? FIX_ACCESS : LEAVE_IT)
-    return { config, findings: [about.ok(found), ...warnings.map(warn)] }
+    const config = await loadConfig({ ...options, onWarning: (text) => warnings.push(text) })
+    const warn = (text: string) => report.warning(text, config.accessWarnings?.includes(text) ? FIX_ACCESS : LEAVE_IT)
+    return { config, findings: [report.ok(found), ...warnings.map(warn)] }
   } catch (error) {
     if (!isMirrorError(error) || !error.is('CONFIGURATION')) throw error
     const { problems = [error.message] } = error.fields
     const remedy =
       "Correct it as docs/configuration.md says; the mirror does not start with it, and a running one keeps its previous configuration. If this is another program's file, name yours with --config."
-    return { config: undefined, findings: problems.map((line) => about.problem(line, remedy)) }
+    return { config: undefined, findings: problems.map((line) => report.problem(line, remedy)) }
   }
 }

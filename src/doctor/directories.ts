@@ -8,7 +8,7 @@ import { findSplit, SPLIT_REMEDY } from '../server/store/disk/file-systems.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** A directory of the mirror: what it is called, and its key in the configuration. */
+/** One of the mirror's directories, with its display name and its setting. */
 interface Directory {
   readonly name: string
   readonly key: 'dataDir' | 'stateDir'
@@ -24,40 +24,40 @@ export async function checkDirectories({ config: { dataDir, stateDir }, otherUse
   const data = await checkDirectory({ name: 'data folder', key: 'dataDir', path: dataDir })
   const format = data.verdict === 'ok' ? await checkFormat(dataDir) : undefined
   const state = await checkDirectory({ name: 'state folder', key: 'stateDir', path: stateDir })
-  const open = state.verdict === 'ok' ? await checkPrivacy(stateDir) : undefined
+  const exposed = state.verdict === 'ok' ? await checkSecretPermissions(stateDir) : undefined
   const splits = (await Promise.all([dataDir, stateDir].map(findSplit))).filter((split) => split !== undefined)
   return [
     format ?? data,
-    open ?? state,
+    exposed ?? state,
     ...splits.map((split) => findingsAbout('folders').warning(split, SPLIT_REMEDY)),
   ]
 }
 
 async function checkDirectory({ name, key, path }: Directory): Promise<Finding> {
-  const about = findingsAbout(name)
+  const report = findingsAbout(name)
   const { found, isThere } = await nearestDirectory(path)
-  const facts = await stat(found)
+  const stats = await stat(found)
   const user = process.geteuid?.()
   const remedy = `Change its owner to the user of the mirror, or choose another ${key}.`
-  if (!facts.isDirectory())
-    return about.problem(`${path}: ${found} is not a directory`, `Move the file, or choose another ${key}.`)
+  if (!stats.isDirectory())
+    return report.problem(`${path}: ${found} is not a directory`, `Move the file, or choose another ${key}.`)
   try {
     await access(found, constants.R_OK | constants.W_OK | constants.X_OK)
   } catch (error) {
     const errno = errnoOf(error)
     if (errno === 'EROFS') {
-      return about.problem(`${path} is on a read-only file system`, `Mount it writable, or choose another ${key}.`)
+      return report.problem(`${path} is on a read-only file system`, `Mount it writable, or choose another ${key}.`)
     }
-    const mode = `mode 0${(facts.mode & 0o7777).toString(8)}, owner ${facts.uid}:${facts.gid}`
-    return about.problem(`${found} cannot be written as uid ${user} (${mode}): ${errno}`, remedy)
+    const mode = `mode 0${(stats.mode & 0o7777).toString(8)}, owner ${stats.uid}:${stats.gid}`
+    return report.problem(`${found} cannot be written as uid ${user} (${mode}): ${errno}`, remedy)
   }
-  if (!isThere) return about.ok(`${path} does not exist yet; the mirror creates it at its first start`)
-  if (user === 0 && facts.uid !== 0) {
-    return about.ok(
-      `${path} can be written; it belongs to uid ${facts.uid}, so the mirror must run as that user (this is root)`,
+  if (!isThere) return report.ok(`${path} does not exist yet; the mirror creates it at its first start`)
+  if (user === 0 && stats.uid !== 0) {
+    return report.ok(
+      `${path} can be written; it belongs to uid ${stats.uid}, so the mirror must run as that user (this is root)`,
     )
   }
-  return about.ok(`${path} can be written as uid ${user}`)
+  return report.ok(`${path} can be written as uid ${user}`)
 }
 
 async function nearestDirectory(path: string): Promise<{ found: string; isThere: boolean }> {
@@ -77,22 +77,22 @@ async function checkFormat(dataDir: string): Promise<Finding | undefined> {
   const remedy = isNumber
     ? 'Use the version of the mirror that wrote it'
     : `Restore the file (its content is ${FORMAT})`
-  const about = findingsAbout('data folder')
-  return about.problem(
+  const report = findingsAbout('data folder')
+  return report.problem(
     `${dataDir} has ${found}, and this version reads format ${FORMAT}`,
     `${remedy}, or choose another dataDir.`,
   )
 }
 
 /** The directory contains keys and tokens. */
-async function checkPrivacy(stateDir: string): Promise<Finding | undefined> {
+async function checkSecretPermissions(stateDir: string): Promise<Finding | undefined> {
   const files = [ADMIN_TOKEN_FILE, 'tls/ca-key.pem', 'tls/server-key.pem'].map((name) => join(stateDir, name))
-  const about = findingsAbout('state folder')
+  const report = findingsAbout('state folder')
   for (const file of files) {
-    const facts = await stat(file).catch(() => undefined)
-    if (facts === undefined || (facts.mode & 0o077) === 0) continue
-    const mode = `0${(facts.mode & 0o777).toString(8)}`
-    return about.problem(
+    const stats = await stat(file).catch(() => undefined)
+    if (stats === undefined || (stats.mode & 0o077) === 0) continue
+    const mode = `0${(stats.mode & 0o777).toString(8)}`
+    return report.problem(
       `${file} can be read by other users (mode ${mode})`,
       `chmod 0600 ${file}, and replace the secret if others may have read it. On an SMB volume, use the mount option file_mode=0600.`,
     )

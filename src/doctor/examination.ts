@@ -35,8 +35,7 @@ import { checkSeed } from './seed.ts'
 import { checkServedCertificate } from './served-certificate.ts'
 import { checkSpace } from './space.ts'
 
-/** The time limit of each check. */
-const LIMIT_MS = 30_000
+const CHECK_TIMEOUT_MS = 30_000
 
 export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | 'cwd' | 'env'> {
   /** A CLI configuration of a client. */
@@ -51,10 +50,10 @@ export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | '
   readonly providers: readonly string[]
   /** Finds the mirror of `exec`. With `isRequested`, only that mirror is checked, even on a server. */
   readonly exec?: { readonly choose: () => Promise<MirrorChoice>; readonly isRequested: boolean }
-  /** Default: the clock. */
+  /** Defaults to the system clock. */
   readonly now?: () => Date
-  /** Limit of each check; default half a minute. */
-  readonly limitMs?: number
+  /** The timeout of each check. Defaults to 30 seconds. */
+  readonly timeoutMs?: number
 }
 
 /** Examines the mirror in this directory, or else the one that `exec` would use. Findings come in a fixed order. */
@@ -62,13 +61,13 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
   const { exec, providers } = options
   const isExecOnly = exec?.isRequested || (await isOnlyExecHere(options))
   const choice = isExecOnly || (await hasForeignConfig(options)) ? await exec?.choose().catch(toFinding) : undefined
-  if (choice === undefined) return await examineMirror(options)
-  if ('verdict' in choice) return [...(isExecOnly ? [] : await examineMirror(options)), choice]
+  if (choice === undefined) return await diagnoseMirror(options)
+  if ('verdict' in choice) return [...(isExecOnly ? [] : await diagnoseMirror(options)), choice]
   const check: Check = { name: 'mirror', run: (signal) => checkExecMirror(choice, providers, signal) }
-  const findings = (await runChecks([check], options.limitMs ?? LIMIT_MS)).map(redactUrls)
-  // Where nothing names a team's mirror, this may be a server before its first start.
+  const findings = (await runChecks([check], options.timeoutMs ?? CHECK_TIMEOUT_MS)).map(redactUrls)
+  // If no team mirror is configured, this may be a server before its first start.
   if (!isExecOnly || (choice.kind === 'builtIn' && choice.isImplied))
-    return [...(await examineMirror(options)), ...findings]
+    return [...(await diagnoseMirror(options)), ...findings]
   return [
     findingsAbout('configuration').skipped(
       'only what exec would use is checked; to check a server, pass only --config FILE',
@@ -77,7 +76,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
   ]
 }
 
-/** An invalid URL is a finding, so that `--json` still prints its document. */
+/** An invalid URL becomes a finding, so that `--json` still prints a result. */
 function toFinding(error: unknown): Finding {
   if (!(error instanceof CommandError)) throw error
   return findingsAbout('mirror').problem(error.message, 'Correct that URL, or remove it.')
@@ -102,10 +101,10 @@ function isConfigured({ file, set, cwd }: ExaminationOptions): boolean {
 }
 
 /**
- * Examines a mirror, whether it runs or not: configuration, directories, certificate, ports, origins, what clients see. It
- * changes nothing. Without a valid configuration, it reports only that.
+ * Checks a mirror's configuration, directories, certificate, ports and origins, and what clients see. The mirror need
+ * not be running, and nothing is changed. If the configuration is invalid, only that is reported.
  */
-async function examineMirror(options: ExaminationOptions): Promise<readonly Finding[]> {
+async function diagnoseMirror(options: ExaminationOptions): Promise<readonly Finding[]> {
   const { file, set, cwd, env, providers } = options
   const { config, findings } = await readConfigured({ file, set, cwd, env })
   if (config === undefined) return findings
@@ -122,7 +121,8 @@ async function examineMirror(options: ExaminationOptions): Promise<readonly Find
     now: options.now ?? (() => new Date()),
     log: silentLog(),
   }
-  const run = async (checks: readonly Check[]) => (await runChecks(checks, options.limitMs ?? LIMIT_MS)).map(redactUrls)
+  const run = async (checks: readonly Check[]) =>
+    (await runChecks(checks, options.timeoutMs ?? CHECK_TIMEOUT_MS)).map(redactUrls)
   const clientChecks = await createClientChecks(options, context)
   if (isOnClient(options, config)) {
     const text = 'there is no mirror in this directory, so only the client is checked; --config FILE adds the mirror'
@@ -156,32 +156,32 @@ function isOnClient(options: ExaminationOptions, { dataDir }: Config): boolean {
   return !isConfigured(options) && !existsSync(dataDir) && (clientFile ?? tokenFile ?? baseUrl) !== undefined
 }
 
-/** What clients get, with the credentials that they have. */
+/** The checks of what clients get with their credentials. */
 async function createClientChecks(options: ExaminationOptions, context: CheckContext): Promise<Check[]> {
   const { clientFile, tokenFile, cwd, env } = options
   const token = await readGivenToken(tokenFile, cwd, env)
   const client = clientFile === undefined ? undefined : await readClientFile(clientFile, cwd, context)
-  const subject = {
+  const inputs = {
     given: token && 'value' in token ? token : undefined,
     routes: client && 'settings' in client ? findRoutes(client) : [],
     clientUrl: findClientUrl(context),
   }
   return [
-    { name: 'base URL', run: (signal) => checkBaseUrl(subject, context, signal) },
+    { name: 'base URL', run: (signal) => checkBaseUrl(inputs, context, signal) },
     { name: 'client file', run: async (signal) => (client ? checkClientFile(client, signal) : []) },
-    ...createAccessChecks(subject, context),
+    ...createAccessChecks(inputs, context),
     { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },
   ]
 }
 
-/** None without a bucket: then its client is not even loaded. */
+/** Without a bucket, the S3 client is not even loaded. */
 function createBucketChecks(context: CheckContext): Check[] {
   const { shared } = context.config
   if (shared === undefined) return []
   return [{ name: 'bucket', run: async (signal) => (await import('./bucket.ts')).checkBucket(shared, context, signal) }]
 }
 
-/** True for a text that `--provider` takes: `HOST/NAMESPACE/TYPE`. */
+/** True for `HOST/NAMESPACE/TYPE`, the form that `--provider` accepts. */
 export function isProviderText(text: string): boolean {
   const [hostname = '', namespace = '', type = '', ...rest] = text.split('/')
   return rest.length === 0 && findProviderAddress({ hostname, namespace, type }) !== undefined

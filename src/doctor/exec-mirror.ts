@@ -4,18 +4,18 @@ import type { OpenMirror } from '../client/mirror-connection.ts'
 import { withoutCredentials } from './access/url-credentials.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-const STOPS = 'Until that is corrected, exec, lock and install fail.'
+const FAILURE_REMEDY = 'Until that is corrected, exec, lock and install fail.'
 
-/** Opens the mirror of `exec` as `exec` does, and reports what that took. The built-in mirror is not started. */
+/** Connects as `exec` does, and reports the mirror, CA and credentials used. Does not start the built-in mirror. */
 export async function checkExecMirror(
   choice: MirrorChoice,
   providers: readonly string[],
   signal: AbortSignal,
 ): Promise<Finding[]> {
-  const about = findingsAbout('mirror')
+  const report = findingsAbout('mirror')
   if (choice.kind === 'builtIn') {
     const text = 'exec would use the built-in mirror, which needs no CA or credentials and was not started'
-    return [about.skipped(`${text}; --mirror URL or TERRAMIRROR_URL names a team's mirror`)]
+    return [report.skipped(`${text}; --mirror URL or TERRAMIRROR_URL names a team's mirror`)]
   }
   const name = `${choice.kind === 'team' ? withoutCredentials(choice.url) : choice.session.settings.name} (from ${choice.source})`
   const warnings: Finding[] = []
@@ -24,7 +24,7 @@ export async function checkExecMirror(
   try {
     using mirror = await openChosenMirror(choice, warn)
     const found = [
-      about.ok(`exec would use ${name}, which responds`),
+      report.ok(`exec would use ${name}, which responds`),
       ...(choice.kind === 'team' ? describeConnection(mirror, choice.url) : []),
       ...warnings,
       describeCaller(mirror),
@@ -33,9 +33,9 @@ export async function checkExecMirror(
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [
-      about.skipped(`exec would use ${name}`),
+      report.skipped(`exec would use ${name}`),
       ...warnings,
-      findingsAbout(subjectOf(error)).problem(redact(error.message).replaceAll(/\.?\n/g, '. '), STOPS),
+      findingsAbout(getCheckName(error)).problem(redact(error.message).replaceAll(/\.?\n/g, '. '), FAILURE_REMEDY),
     ]
   }
 }
@@ -45,7 +45,7 @@ function redact(message: string): string {
   return message.replaceAll(/\/\/[^/\s]+@/g, '//').replace(/^(the token file) .*(?= cannot be read)/s, '$1')
 }
 
-function subjectOf(error: MirrorError): string {
+function getCheckName(error: MirrorError): string {
   if (error.is('UPSTREAM_TLS')) return 'CA'
   return error.is('CREDENTIALS_MISSING', 'TOKEN_EXPIRED', 'TOKEN_REFUSED') ? 'credentials' : 'mirror'
 }
@@ -67,16 +67,16 @@ function describeCaller({ profile, hasCredentials }: OpenMirror): Finding {
   const withIdentity = `${caller === undefined ? '' : `${caller} with `}the identity ${identity}`
   const who = identity === undefined ? caller && `the token ${caller}` : withIdentity
   const usable = [...origins, ...Object.keys(git).map((host) => `git at ${host}`), ...programs]
-  const about = findingsAbout('caller')
-  if (usable.length > 0) return about.ok(`${who ?? unnamed}, which may use ${usable.join(', ')}`)
+  const report = findingsAbout('caller')
+  if (usable.length > 0) return report.ok(`${who ?? unnamed}, which may use ${usable.join(', ')}`)
   const text = `${who ?? unnamed}, which may use nothing, so everything bypasses the mirror`
-  return about.warning(text, "Ask the mirror's operator about this caller's policy.")
+  return report.warning(text, "Ask the mirror's operator about this caller's policy.")
 }
 
 function checkProvider({ connection }: OpenMirror, address: string, signal: AbortSignal): Promise<Finding> {
-  const about = findingsAbout(`provider ${address}`)
+  const report = findingsAbout(`provider ${address}`)
   return connection.fetch(`providers/${address}/index.json`, signal).then(
-    () => about.ok('the mirror lists its versions for this caller'),
-    (error: unknown) => about.problem(messageOf(error), "Check the address, or ask the mirror's operator."),
+    () => report.ok('the mirror lists its versions for this caller'),
+    (error: unknown) => report.problem(messageOf(error), "Check the address, or ask the mirror's operator."),
   )
 }

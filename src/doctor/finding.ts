@@ -1,7 +1,7 @@
 /** `warning`: works, but should be improved. `skipped`: could not or should not be checked. */
 export type Verdict = 'ok' | 'warning' | 'problem' | 'skipped'
 
-/** The result of a check: one line for people. No text contains a secret. */
+/** One line of a check's result. It never contains a secret. */
 export interface Finding {
   /** What was checked, e.g. `data folder`, `origin registry.acme.example`. */
   readonly check: string
@@ -15,7 +15,7 @@ export interface Finding {
 export interface FindingsAbout {
   ok(text: string): Finding
   skipped(text: string): Finding
-  /** `path` is closed to this user, and `user` may read it. */
+  /** The check is skipped because the current user cannot access `path`, but `user` can. */
   closed(path: string, user: string): Finding
   warning(text: string, remedy: string): Finding
   problem(text: string, remedy: string): Finding

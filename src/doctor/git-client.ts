@@ -13,24 +13,24 @@ import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { requestMirror } from './mirror-request.ts'
 
-/** A repository that stands for all of a host. */
-const SOME_REPOSITORY = 'owner/name.git'
+/** A placeholder for any repository on a host. */
+const SAMPLE_REPOSITORY = 'owner/name.git'
 
 type Git = (...args: string[]) => Promise<string>
 
-/** Whether git is there for the repositories that are served, and whether git on this machine fetches them from the mirror. */
+/** Checks that git is installed, and that git on this machine fetches the served repositories from the mirror. */
 export async function checkGitClient(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>
     (await promisify(execFile)('git', args, { env, signal })).stdout.trim()
-  const about = findingsAbout('git')
+  const report = findingsAbout('git')
   try {
     const problem = findGitVersionProblem(await git('--version'))
-    if (problem !== undefined) return [about.problem(problem, "Install a newer git on the mirror's machine.")]
+    if (problem !== undefined) return [report.problem(problem, "Install a newer git on the mirror's machine.")]
   } catch (error) {
     signal.throwIfAborted()
     const fault = `git cannot be run (${errnoOf(error) ?? 'it failed'}), so no repository can be served`
-    return [about.problem(fault, "Install git on the mirror's machine.")]
+    return [report.problem(fault, "Install git on the mirror's machine.")]
   }
   const mirror = baseUrl?.href ?? `https://localhost:${config.listen.port}/`
   const findings: Finding[] = []
@@ -38,7 +38,7 @@ export async function checkGitClient(context: CheckContext, signal: AbortSignal)
   const usesMirror = findings.some(({ verdict }) => verdict !== 'skipped')
   if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
-    findings.push(about.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
+    findings.push(report.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
   return findings
 }
@@ -49,33 +49,33 @@ async function checkHost(
   { mirror, signal }: { mirror: string; signal: AbortSignal },
   context: CheckContext,
 ): Promise<Finding> {
-  const about = findingsAbout(`git: ${host}`)
-  const ours = `${mirror}git/${host}/`
+  const report = findingsAbout(`git: ${host}`)
+  const mirrorPrefix = `${mirror}git/${host}/`
   const forms = listGitPrefixes(context.config.git).flatMap((rule) => (rule.host === host ? [rule.prefix] : []))
   const { targets, bypassing } = await findTargets(git, forms)
   if (targets.length === 0)
-    return about.skipped(
+    return report.skipped(
       'git on this machine contacts the host directly; `client-config --git` prints what clients need',
     )
-  const other = targets.find((target) => !target.startsWith(ours))
+  const other = targets.find((target) => !target.startsWith(mirrorPrefix))
   if (other !== undefined) {
-    return about.problem(
+    return report.problem(
       `another insteadOf rule redirects git on this machine to ${URL.parse(other)?.host || 'another address'}`,
       'Delete that rule: `git config --show-origin --get-regexp insteadof` shows where it is.',
     )
   }
   const variable = context.env.GIT_SSL_CAINFO
   const key = `http.${mirror}.sslCAInfo`
-  const file = variable || (await readSetting(git, '--path', '--get-urlmatch', 'http.sslCAInfo', ours))
-  const fault = await findTrustFault(file, context, signal)
+  const file = variable || (await readSetting(git, '--path', '--get-urlmatch', 'http.sslCAInfo', mirrorPrefix))
+  const fault = await findCaFileProblem(file, context, signal)
   if (fault === undefined && bypassing.length > 0) {
-    return about.warning(
+    return report.warning(
       `git on this machine bypasses the mirror for sources that begin with ${bypassing.join(' or ')}`,
       'Add the missing insteadOf rules: `client-config --git gitconfig` prints all of them.',
     )
   }
-  if (fault === undefined) return about.ok('git on this machine uses the mirror')
-  return about.problem(
+  if (fault === undefined) return report.ok('git on this machine uses the mirror')
+  return report.problem(
     `git on this machine uses the mirror, but does not trust its certificate: ${variable ? 'GIT_SSL_CAINFO' : 'sslCAInfo'} ${fault}`,
     variable
       ? `That variable overrides ${key}: unset it, or set it to a bundle with the mirror's CA.`
@@ -83,35 +83,40 @@ async function checkHost(
   )
 }
 
-/** What is wrong with git's file of authorities; `file` is empty if none is set. */
-async function findTrustFault(
+/** Describes what is wrong with git's CA file. `file` is empty if none is set. */
+async function findCaFileProblem(
   file: string,
   { config, baseUrl }: CheckContext,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const hasOwnAuthority = config.listen.tls !== 'off' && 'auto' in config.listen.tls
-  if (file === '') return hasOwnAuthority ? 'is not set' : undefined
+  const hasOwnCa = config.listen.tls !== 'off' && 'auto' in config.listen.tls
+  if (file === '') return hasOwnCa ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
   if (pem instanceof Error) return `names ${file}, which cannot be read (${errnoOf(pem)})`
   const [own] = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
-  if (!hasOwnAuthority || own === undefined) return undefined
+  if (!hasOwnCa || own === undefined) return undefined
   const trusted = parseCertificates(pem)
   if (trusted.some(({ raw }) => raw.equals(own.raw))) return undefined
-  const shown = baseUrl && (await requestMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
-  const chain = shown?.chain ?? (await readCertificates(join(config.stateDir, 'tls', 'server.pem')))
-  const leadsTo = (authority: X509Certificate) => chain.some((each) => each.checkIssued(authority))
-  // An earlier certificate of the mirror's CA will do. A proxy in front of the mirror may show a certificate of another authority.
-  return trusted.some(leadsTo) || (shown && !leadsTo(own)) ? undefined : `names ${file}, which lacks the mirror's CA`
+  const response = baseUrl && (await requestMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
+  const chain = response?.chain ?? (await readCertificates(join(config.stateDir, 'tls', 'server.pem')))
+  const chainsTo = (ca: X509Certificate) => chain.some((each) => each.checkIssued(ca))
+  // An earlier certificate of the mirror's CA is fine. A reverse proxy may present a certificate from another CA.
+  return trusted.some(chainsTo) || (response && !chainsTo(own))
+    ? undefined
+    : `names ${file}, which lacks the mirror's CA`
 }
 
-/** Where rules lead the URLs that begin with `forms`, without logins, and the forms that no rule covers. A rule may be for one owner or repository only. */
+/**
+ * Returns the URLs, without credentials, to which `insteadOf` rules rewrite the prefixes in `forms`, and the prefixes
+ * that no rule covers. A rule may apply to only one owner or repository.
+ */
 async function findTargets(git: Git, forms: readonly string[]): Promise<{ targets: string[]; bypassing: string[] }> {
   const rules = await readSetting(git, '--get-regexp', '^url\\..*\\.insteadof$')
   const prefixes = rules.split('\n').map((line) => line.slice(line.indexOf(' ') + 1))
   const targets: string[] = []
   for (const prefix of new Set([...forms, ...prefixes.filter((each) => forms.some((form) => each.startsWith(form)))])) {
-    const target = await git('ls-remote', '--get-url', prefix + SOME_REPOSITORY)
-    if (target !== prefix + SOME_REPOSITORY) targets.push(target.replace(/\/\/[^/]*@/, '//'))
+    const target = await git('ls-remote', '--get-url', prefix + SAMPLE_REPOSITORY)
+    if (target !== prefix + SAMPLE_REPOSITORY) targets.push(target.replace(/\/\/[^/]*@/, '//'))
   }
   const overlaps = (form: string) =>
     prefixes.some((each) => each !== '' && (each.startsWith(form) || form.startsWith(each)))

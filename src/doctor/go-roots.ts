@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
 
-/** Where Go looks on Linux: the first of the files that is there, and all certificates in the directories. */
+/** On Linux, Go reads the first of these files that exists, and all certificates in `DIRECTORIES`. */
 const FILES = [
   '/etc/ssl/certs/ca-certificates.crt',
   '/etc/pki/tls/certs/ca-bundle.crt',
@@ -22,8 +22,8 @@ export interface GoRoots {
 }
 
 /**
- * The certificates that Terraform and OpenTofu trust on this machine with this environment: `SSL_CERT_FILE` stands in
- * for the system's file, `SSL_CERT_DIR` (several, with colons) for its directories.
+ * The certificates that Terraform and OpenTofu trust on this machine with this environment. `SSL_CERT_FILE` replaces
+ * the system's file, and the colon-separated `SSL_CERT_DIR` replaces its directories.
  */
 export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
   const given = env.SSL_CERT_FILE
@@ -46,7 +46,7 @@ export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
 
 async function readDirectory(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])
-  // The system's file stands in its directory, too; links by hash repeat what is there.
+  // Skip duplicates: the system's bundle, which is in this directory too, and the links named by hash.
   const files = names.filter((name) => /\.(pem|crt)$/.test(name) && name !== 'ca-certificates.crt').slice(0, MAX_FILES)
   return Promise.all(files.map((name) => readFile(join(directory, name), 'utf8').catch(() => '')))
 }

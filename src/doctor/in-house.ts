@@ -11,19 +11,19 @@ import { formatItemAddress } from '../terraform/protocol/item-address.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** Reads the directory of an in-house origin as the mirror does, and verifies its releases as far as the time allows. */
+/** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
 export async function checkInHouseOrigin(
   hostname: Hostname,
   { config }: CheckContext,
   signal: AbortSignal,
 ): Promise<Finding[]> {
-  const about = findingsAbout(`origin ${hostname}`)
+  const report = findingsAbout(`origin ${hostname}`)
   const findings: Finding[] = []
-  const report = ({ path, level, text, remedy }: FileProblem): void =>
-    void findings.push((level === 'rejected' ? about.problem : about.warning)(`${path} ${text}`, remedy))
+  const addProblem = ({ path, level, text, remedy }: FileProblem): void =>
+    void findings.push((level === 'rejected' ? report.problem : report.warning)(`${path} ${text}`, remedy))
   const parts = {
     config,
-    report,
+    report: addProblem,
     hasWorked: async () => true,
     workspaces: new DiskWorkspaces(tmpdir()),
     limits: moduleLimits(config),
@@ -34,7 +34,7 @@ export async function checkInHouseOrigin(
     const { store, rules, survey, originKeys } = await openOriginDirectory(hostname, parts)
     const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
     const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
-    if (warning) findings.push((isUsable ? about.warning : about.problem)(warning, remedy))
+    if (warning) findings.push((isUsable ? report.warning : report.problem)(warning, remedy))
     for (const item of await survey(signal)) {
       const checks =
         item.kind === 'provider'
@@ -46,14 +46,14 @@ export async function checkInHouseOrigin(
               .map((release) => () => checkModule(`${formatItemAddress(item)} ${release.version}`, release, signal))
       for (const check of checks) {
         signal.throwIfAborted()
-        for (const problem of await check()) report(problem)
+        for (const problem of await check()) addProblem(problem)
         counts[item.kind] += 1
       }
     }
-    return [about.ok(`read ${counts.provider} provider and ${counts.module} module versions in ${root}`), ...findings]
+    return [report.ok(`read ${counts.provider} provider and ${counts.module} module versions in ${root}`), ...findings]
   } catch (error) {
-    if (signal.aborted) return [...findings, about.skipped(`${root} is too large to be verified completely in time`)]
-    if (isMirrorError(error)) return [...findings, about.problem(error.message, 'See docs/in-house.md.')]
+    if (signal.aborted) return [...findings, report.skipped(`${root} is too large to be verified completely in time`)]
+    if (isMirrorError(error)) return [...findings, report.problem(error.message, 'See docs/in-house.md.')]
     const errno = errnoOf(error)
     if (errno === undefined) throw error
     if (errno !== 'ENOENT') {
@@ -62,11 +62,11 @@ export async function checkInHouseOrigin(
         path === root
           ? "Make it a directory that the mirror's user can read."
           : "Give the mirror's user read access to it."
-      return [...findings, about.problem(`${path} cannot be read (${errno})`, remedy)]
+      return [...findings, report.problem(`${path} cannot be read (${errno})`, remedy)]
     }
     if (config.shared !== undefined)
-      return [...findings, about.skipped(`${root} does not exist; only the bucket is used`)]
-    return [...findings, about.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')]
+      return [...findings, report.skipped(`${root} does not exist; only the bucket is used`)]
+    return [...findings, report.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')]
   }
 }
 

@@ -11,7 +11,7 @@ import {
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** Which process writes to the data directory. `elsewhere`: one of another machine or container. */
+/** Which process writes to the data directory. `elsewhere` is a process on another machine or in another container. */
 export type LockState =
   | { readonly kind: 'free' }
   | { readonly kind: 'running' | 'elsewhere' | 'stale'; readonly holder: string }
@@ -20,30 +20,30 @@ export type LockState =
 export async function findLockState(dataDir: string): Promise<LockState> {
   const file = join(dataDir, 'lock')
   const text = await readFile(file, 'utf8').catch(() => undefined)
-  const facts = await stat(file).catch(() => undefined)
-  if (text === undefined || facts === undefined) return { kind: 'free' }
+  const stats = await stat(file).catch(() => undefined)
+  if (text === undefined || stats === undefined) return { kind: 'free' }
   const holder = parseLockHolder(text)
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
-  const us = await describeThisProcess('', dataDir)
-  if (isOnThisMachine(holder, us) && !isOfOtherDirectory(holder, us))
-    return { kind: (await isAlive(holder, us)) ? 'running' : 'stale', holder: name }
-  return { kind: Date.now() - facts.mtimeMs > SILENT_MS ? 'stale' : 'elsewhere', holder: name }
+  const thisProcess = await describeThisProcess('', dataDir)
+  if (isOnThisMachine(holder, thisProcess) && !isOfOtherDirectory(holder, thisProcess))
+    return { kind: (await isAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
+  return { kind: Date.now() - stats.mtimeMs > SILENT_MS ? 'stale' : 'elsewhere', holder: name }
 }
 
-/** Whether a mirror writes here, or could. */
+/** Reports whether a mirror holds the data directory's lock, or could acquire it. */
 export function judgeLock(state: LockState, { config: { dataDir }, otherUser }: CheckContext): Finding {
-  const about = findingsAbout('lock')
-  if (state.kind === 'free' && otherUser !== undefined) return about.closed(join(dataDir, 'lock'), otherUser)
-  if (state.kind === 'free') return about.ok('not locked: the mirror is not running')
-  if (state.kind === 'running') return about.ok(`the mirror is running: ${state.holder}`)
+  const report = findingsAbout('lock')
+  if (state.kind === 'free' && otherUser !== undefined) return report.closed(join(dataDir, 'lock'), otherUser)
+  if (state.kind === 'free') return report.ok('not locked: the mirror is not running')
+  if (state.kind === 'running') return report.ok(`the mirror is running: ${state.holder}`)
   if (state.kind === 'stale') {
-    return about.warning(
+    return report.warning(
       `left by ${state.holder}, which no longer runs: it was killed, or its machine stopped`,
       'Nothing to do: the next start replaces it.',
     )
   }
-  return about.problem(
+  return report.problem(
     `another machine or container writes to ${dataDir}: ${state.holder}`,
     'Only one process may write to a data directory: stop that one, or choose another dataDir here.',
   )

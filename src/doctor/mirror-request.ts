@@ -11,10 +11,10 @@ import type { CheckContext } from './check-context.ts'
 import { readGoRoots } from './go-roots.ts'
 
 const MAX_BYTES = 8_000_000
-/** A client waits ten seconds for a document. */
-const LIMIT_MS = 10_000
+/** A client waits ten seconds for metadata. */
+const TIMEOUT_MS = 10_000
 /** Leaves time for a direct connection. */
-const PROXY_LIMIT_MS = 3_000
+const PROXY_TIMEOUT_MS = 3_000
 
 /** Credentials, which are sent only over TLS to a server that one of the roots has signed. */
 export interface Login {
@@ -23,7 +23,7 @@ export interface Login {
   readonly roots: string[]
 }
 
-/** What differs from the usual request of a client. */
+/** Differences from a client's usual request. */
 export interface MirrorRequest {
   readonly method?: 'GET' | 'HEAD'
   readonly headers?: Readonly<Record<string, string>>
@@ -38,11 +38,14 @@ export interface MirrorResponse {
   readonly headers: IncomingHttpHeaders
   /** Not decoded. */
   readonly body: Buffer
-  /** The certificates of the server, its own first; empty over plain http. */
+  /** The server's certificates, leaf first. Empty over plain HTTP. */
   readonly chain: readonly X509Certificate[]
 }
 
-/** Sends a request as Terraform does: gzip, no cookies, no redirects. Without a login, any certificate is accepted: the caller checks it. */
+/**
+ * Sends a request as Terraform does: gzip, no cookies, no redirects. Without `login`, any certificate is accepted, and
+ * the caller must check it.
+ */
 export async function requestMirror(url: URL, options: MirrorRequest, signal: AbortSignal): Promise<MirrorResponse> {
   const { method = 'GET', headersOnly } = options
   const isSecure = url.protocol === 'https:'
@@ -54,14 +57,14 @@ export async function requestMirror(url: URL, options: MirrorRequest, signal: Ab
     ...options.headers,
     ...(login && { authorization: login.authorization }),
   }
-  const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]) }
+  const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) }
   const tls = { ca: login?.roots, allowPartialTrustChain: true, rejectUnauthorized: login !== undefined }
   const sendThroughProxy = async () =>
     isSecure && selectProxy(url)
       ? await sendHttp(url, {
           ...request,
           agent: createAgent(url, { ...tls, keepAlive: false }),
-          connectMs: PROXY_LIMIT_MS,
+          connectMs: PROXY_TIMEOUT_MS,
         })
       : undefined
   // On the mirror's machine, the proxy is meant for origins, and may not lead back to the mirror.

@@ -17,46 +17,46 @@ import { splitHostname } from '../terraform/protocol/hostname.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 
-/** A connection that was tried: what was found, and what the origin's clock said, in milliseconds since 1970. */
+/** `date` is the time on the origin's clock, in milliseconds since 1970. */
 export interface TriedConnection {
   readonly finding: Finding
   readonly isOpen: boolean
   readonly date: number | undefined
 }
 
-/** An origin that has a name of its own; patterns have none. */
+/** An origin that is configured by its exact host name, not by a wildcard. */
 export interface NamedOrigin {
   readonly hostname: Hostname
   readonly settings: OriginConfig
 }
 
-/** Name, address, proxy, TLS: one step after the other, as the mirror itself connects, so that the first that fails is named. */
+/** Tests DNS, address, proxy and TLS in the order in which the mirror connects, and reports the first failure. */
 export async function tryConnection(
   origin: NamedOrigin,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<TriedConnection> {
   const { hostname } = origin
-  const about = findingsAbout(`origin ${hostname}: connection`)
+  const report = findingsAbout(`origin ${hostname}: connection`)
   const failed = (finding: Finding): TriedConnection => ({ finding, isOpen: false, date: undefined })
   const url = new URL(`https://${hostname}/`)
   const proxy = origin.settings.address === undefined ? selectProxies(context).find(url) : undefined
-  const nameFault = proxy === undefined ? await findNameFault(origin, about) : undefined
-  if (nameFault !== undefined) return failed(nameFault)
-  const ca = await readAuthorities(origin, context, about)
+  const dnsProblem = proxy === undefined ? await findDnsProblem(origin, report) : undefined
+  if (dnsProblem !== undefined) return failed(dnsProblem)
+  const ca = await readCaFiles(origin, context, report)
   if ('verdict' in ca) return failed(ca)
   const roots = createTrustedRoots(ca, new Map(), context.config.upstream.allowLegacyTls)
   let socket: Socket
   try {
     socket = await createOriginDial(origin, context, roots)(url)
   } catch (error) {
-    return failed(describeDialFault(error, origin, proxy, about))
+    return failed(describeConnectError(error, origin, proxy, report))
   }
-  const way = proxy === undefined ? '' : ` through the proxy ${proxy.url.host}`
+  const via = proxy === undefined ? '' : ` through the proxy ${proxy.url.host}`
   const secured = await handshake(socket, { hostname, roots, signal })
-  if ('fault' in secured) return failed(describeTlsFault(secured, hostname, about))
+  if ('fault' in secured) return failed(describeTlsError(secured, hostname, report))
   const date = await readDate(secured.socket, hostname, signal)
-  return { finding: about.ok(`reached${way}, and its certificate is trusted`), isOpen: true, date }
+  return { finding: report.ok(`reached${via}, and its certificate is trusted`), isOpen: true, date }
 }
 
 function selectProxies({ config: { upstream } }: CheckContext): ProxySelector {
@@ -80,11 +80,11 @@ function createOriginDial({ hostname, settings }: NamedOrigin, context: CheckCon
   })
 }
 
-/** PEM texts, or what is wrong with one of the files. */
-async function readAuthorities(
+/** Returns the PEM contents, or a finding for the first unusable file. */
+async function readCaFiles(
   { hostname, settings }: NamedOrigin,
   { config, otherUser }: CheckContext,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Promise<readonly string[] | Finding> {
   const files = [settings.caFile, config.hosts[hostname]?.caFile, config.upstream.caFile]
   const texts: string[] = []
@@ -94,10 +94,10 @@ async function readAuthorities(
       texts.push(text)
       continue
     }
-    if (text === 'EACCES' && otherUser !== undefined) return about.closed(file, otherUser)
+    if (text === 'EACCES' && otherUser !== undefined) return report.closed(file, otherUser)
     const isCode = text !== undefined && /^E[A-Z]+$/.test(text)
     const fault = isCode ? `cannot be read (${text})` : 'contains no certificate'
-    return about.problem(
+    return report.problem(
       `${file} ${fault}`,
       'Correct caFile of the origin, of the host or of upstream; the mirror does not start with this one.',
     )
@@ -105,47 +105,50 @@ async function readAuthorities(
   return texts
 }
 
-async function findNameFault({ hostname, settings }: NamedOrigin, about: FindingsAbout): Promise<Finding | undefined> {
+async function findDnsProblem(
+  { hostname, settings }: NamedOrigin,
+  report: FindingsAbout,
+): Promise<Finding | undefined> {
   if (settings.address !== undefined) return undefined
   const { host } = splitHostname(hostname)
   try {
     for (const { address } of await lookup(host, { all: true })) {
-      const refusal = findRefusal(host, address, settings.allowPrivateAddresses)
-      if (refusal === undefined) continue
+      const denial = findRefusal(host, address, settings.allowPrivateAddresses)
+      if (denial === undefined) continue
       const remedy =
         'If that is intended, set allowPrivateAddresses or address for this origin. Otherwise correct the DNS record.'
-      return about.problem(`the mirror refuses to connect: ${refusal.reason}`, remedy)
+      return report.problem(`the mirror refuses to connect: ${denial.reason}`, remedy)
     }
     return undefined
   } catch (error) {
     const remedy =
       'Check the spelling in origins, and the DNS server of this machine (in a container: its /etc/resolv.conf); if only a proxy has Internet access, set upstream.proxy.'
-    return about.problem(`the name ${host} cannot be resolved: ${errnoOf(error) ?? 'unknown failure'}`, remedy)
+    return report.problem(`the name ${host} cannot be resolved: ${errnoOf(error) ?? 'unknown failure'}`, remedy)
   }
 }
 
-function describeDialFault(
+function describeConnectError(
   error: unknown,
   { hostname, settings }: NamedOrigin,
   proxy: UpstreamProxy | undefined,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Finding {
   const reason = errnoOf(error) ?? messageOf(error)
   const status = /^Proxy response \((\d+)\)/.exec(reason)?.[1]
   if (proxy !== undefined && status === '407') {
-    return about.problem(
+    return report.problem(
       `the proxy ${proxy.url.host} requires different credentials (407)`,
       'Set user and password in upstream.proxy: http://user:password@host:port.',
     )
   }
   if (proxy !== undefined && status !== undefined) {
-    return about.problem(
+    return report.problem(
       `the proxy ${proxy.url.host} refuses a connection to ${hostname} (${status})`,
       `Allow ${hostname}:443 on the proxy, or add the host to upstream.noProxy.`,
     )
   }
   if (proxy !== undefined) {
-    return about.problem(
+    return report.problem(
       `not reached through the proxy ${proxy.url.host}: ${reason}`,
       'Check upstream.proxy (or the environment variable HTTPS_PROXY) and that the proxy is running.',
     )
@@ -155,20 +158,20 @@ function describeDialFault(
     settings.address === undefined
       ? 'Check the firewall, and whether a proxy is needed (upstream.proxy).'
       : `Check origins["${hostname}"].address, and that the registry runs there.`
-  return about.problem(`${at} does not accept a connection: ${reason}`, remedy)
+  return report.problem(`${at} does not accept a connection: ${reason}`, remedy)
 }
 
-type Secured =
+type HandshakeResult =
   | { readonly socket: TLSSocket }
   | { readonly fault: string; readonly issuer: string | undefined; readonly reason: string }
 
 async function handshake(
   socket: Socket,
   { hostname, roots, signal }: { hostname: Hostname; roots: TrustedRoots; signal: AbortSignal },
-): Promise<Secured> {
+): Promise<HandshakeResult> {
   const { host } = splitHostname(hostname)
   const secureContext = roots.find(`${host}:443`)
-  const { promise, resolve } = Promise.withResolvers<Secured>()
+  const { promise, resolve } = Promise.withResolvers<HandshakeResult>()
   const secure = connectTls({
     socket,
     servername: isIP(host) ? '' : host,
@@ -192,39 +195,39 @@ async function handshake(
   return promise
 }
 
-function describeTlsFault(
-  { fault, issuer, reason }: Exclude<Secured, { socket: TLSSocket }>,
+function describeTlsError(
+  { fault, issuer, reason }: Exclude<HandshakeResult, { socket: TLSSocket }>,
   hostname: Hostname,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Finding {
   if (lacksSecureRenegotiation(reason)) {
     const text = 'the server, or a firewall in between, does not support secure renegotiation (RFC 5746)'
-    return about.problem(text, 'Have it upgraded, or set upstream.allowLegacyTls.')
+    return report.problem(text, 'Have it upgraded, or set upstream.allowLegacyTls.')
   }
   if (issuer === undefined) {
-    return about.problem(
+    return report.problem(
       `no TLS connection: ${fault === 'error' ? reason : fault}`,
       'Check that the server speaks TLS, and that no firewall closes the connection.',
     )
   }
   if (fault === 'CERT_HAS_EXPIRED' || fault === 'CERT_NOT_YET_VALID') {
-    return about.problem(
+    return report.problem(
       `its certificate is not valid now (${fault})`,
       'Check the clock of this machine. If it is right, the registry must renew its certificate.',
     )
   }
   if (fault === 'ERR_TLS_CERT_ALTNAME_INVALID') {
-    return about.problem(
+    return report.problem(
       `its certificate is for other names: ${reason}`,
       `Check that ${hostname} is the right host, and its address.`,
     )
   }
   const text = `its certificate was issued by ${issuer}, which this machine does not trust (${fault})`
   const remedy = `If that is your TLS-inspecting proxy, set upstream.caFile to its CA. If it is the registry's own CA, set origins["${hostname}"].caFile.`
-  return about.problem(text, remedy)
+  return report.problem(text, remedy)
 }
 
-/** The clock of the other side, by the header of any response. */
+/** Reads the origin's clock from the `Date` header of any response. */
 async function readDate(socket: TLSSocket, hostname: Hostname, signal: AbortSignal): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>()
   const head = request(

@@ -22,7 +22,7 @@ const WELL_KNOWN: Readonly<Record<string, string>> = {
   'registry.opentofu.org': 'hashicorp/null',
 }
 
-/** The checks of all origins that have a name, and of the clock, which is compared with theirs. */
+/** The checks of all origins except wildcards, and of the local clock against their clocks. */
 export function createOriginChecks(context: CheckContext): readonly Check[] {
   const named = Object.entries(context.config.origins)
     .filter(([key]) => !key.startsWith('*.'))
@@ -66,24 +66,24 @@ function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckConte
         const { hostname, settings } = origin
         if (settings.networkMirror !== undefined) {
           connection.reject(new Error('not checked, because this origin is served from a network mirror'))
-          return await judgeNetworkMirror(hostname, context, signal)
+          return await checkNetworkMirror(hostname, context, signal)
         }
         connect(origin, context, signal).then(connection.resolve, connection.reject)
         const { finding, isOpen } = await connection.promise
         if (!isOpen) return [finding]
-        return [finding, ...(await judgeOrigin(origin, context, signal))]
+        return [finding, ...(await checkOrigin(origin, context, signal))]
       },
     })),
   ]
 }
 
-/** Ends in time, whatever hangs: a look-up of a name cannot be given up. */
+/** Always returns in time, even though a DNS lookup cannot be canceled. */
 async function connect(origin: NamedOrigin, context: CheckContext, signal: AbortSignal): Promise<TriedConnection> {
-  const about = findingsAbout(`origin ${origin.hostname}: connection`)
+  const report = findingsAbout(`origin ${origin.hostname}: connection`)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(CONNECT_MS)])
   const trying = tryConnection(origin, context, limit)
   if (await settledWithin(trying, CONNECT_MS + 500)) return await trying
-  const finding = about.problem(`no connection after ${CONNECT_MS / 1000} s`, 'Check DNS, the firewall and the proxy.')
+  const finding = report.problem(`no connection after ${CONNECT_MS / 1000} s`, 'Check DNS, the firewall and the proxy.')
   return { finding, isOpen: false, date: undefined }
 }
 
@@ -95,46 +95,46 @@ async function chooseProvider(hostname: string, { providers, config, log }: Chec
   return WELL_KNOWN[hostname]
 }
 
-async function judgeOrigin(
+async function checkOrigin(
   origin: NamedOrigin,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout(`origin ${origin.hostname}`)
+  const report = findingsAbout(`origin ${origin.hostname}`)
   const provider = await chooseProvider(origin.hostname, context)
   await using upstreams = await openUpstreams(context)
   try {
     const probe = { origin, upstream: upstreams.for(origin.hostname), provider, now: context.now() }
-    // Awaited here: the upstreams are closed behind it.
+    // Must be awaited here, because the upstreams are disposed on return.
     return await judgeRegistry(probe, signal)
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    return [about.problem(error.message, 'See docs/troubleshooting.md.')]
+    return [report.problem(error.message, 'See docs/troubleshooting.md.')]
   }
 }
 
 /** Requests only a version list, because a release may cost downloads. */
-async function judgeNetworkMirror(
+async function checkNetworkMirror(
   hostname: Hostname,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout(`origin ${hostname}`)
+  const report = findingsAbout(`origin ${hostname}`)
   const provider = await chooseProvider(hostname, context)
   if (provider === undefined)
-    return [about.skipped('name a provider of its network mirror: --provider HOST/NAMESPACE/TYPE')]
+    return [report.skipped('name a provider of its network mirror: --provider HOST/NAMESPACE/TYPE')]
   await using upstreams = await openUpstreams(context)
   try {
     const address = parseProviderAddressText(`${hostname}/${provider}`)
     const { versions } = await upstreams.for(hostname).versions(address, { signal, hops: [] })
-    return [about.ok(`its network mirror lists ${versions.length} versions of ${provider}; its hashes are unsigned`)]
+    return [report.ok(`its network mirror lists ${versions.length} versions of ${provider}; its hashes are unsigned`)]
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    return [about.problem(error.message, 'Check "networkMirror", or name another provider: --provider.')]
+    return [report.problem(error.message, 'Check "networkMirror", or name another provider: --provider.')]
   }
 }
 
-/** As the mirror composes them, but with a short patience, and nothing is remembered. The caller disposes of them. */
+/** Builds the upstreams as the mirror does, but with at most one retry and no cache. The caller disposes of them. */
 export function openUpstreams({ config, log, now }: CheckContext): Promise<OriginUpstreams> {
   const keys = Object.keys(config.origins)
   const clock = () => now().getTime()

@@ -3,10 +3,7 @@ import { access, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { errnoOf } from '../base/files/storage-error.ts'
 
-/**
- * The user as whom to run this, if `path` belongs to another user and this one may not read it. Undefined if it can be
- * read, or does not exist.
- */
+/** Returns the owner of `path` if the current user may not read it. Undefined if it is readable or does not exist. */
 export async function findOtherUser(path: string): Promise<string | undefined> {
   try {
     await access(path, constants.R_OK)
@@ -16,11 +13,11 @@ export async function findOtherUser(path: string): Promise<string | undefined> {
   }
 }
 
-/** The name of the user who owns a path, or else the nearest directory above it that can be seen. */
+/** The name of the user who owns a path, or else its nearest accessible ancestor. */
 async function findOwner(path: string): Promise<string> {
-  const facts = await stat(path).catch(() => undefined)
-  if (facts === undefined) return findOwner(dirname(path))
+  const stats = await stat(path).catch(() => undefined)
+  if (stats === undefined) return findOwner(dirname(path))
   const users = await readFile('/etc/passwd', 'utf8').catch(() => '')
-  const name = users.split('\n').find((line) => line.split(':')[2] === String(facts.uid))
-  return name?.split(':')[0] ?? `uid ${facts.uid}`
+  const name = users.split('\n').find((line) => line.split(':')[2] === String(stats.uid))
+  return name?.split(':')[0] ?? `uid ${stats.uid}`
 }

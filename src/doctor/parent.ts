@@ -6,25 +6,25 @@ import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { openUpstreams } from './origins.ts'
 
-/** Checks that a sidecar reaches its parent, and that the parent offers it everything that it is configured to serve. */
+/** Checks that a sidecar reaches its parent, and that the parent offers everything the sidecar should serve. */
 export async function checkParent(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
-  const about = findingsAbout('parent')
+  const report = findingsAbout('parent')
   const { parent, origins, git, programs } = context.config
   let body: Buffer
   try {
     await using upstreams = await openUpstreams(context)
-    if (context.isOffline) return [about.skipped('the parent is not contacted (--offline)')]
+    if (context.isOffline) return [report.skipped('the parent is not contacted (--offline)')]
     body = await upstreams.clients.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [] })
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    return [about.problem(error.message, 'Check parent.url, parent.caFile and parent.tokenFile.')]
+    return [report.problem(error.message, 'Check parent.url, parent.caFile and parent.tokenFile.')]
   }
   const { data: profile } = ClientProfile.safeParse(parseJsonObject(body))
-  if (profile === undefined) return [about.problem(`${parent?.url} is not a Terramirror`, 'Check parent.url.')]
-  const findings = [about.ok(`${parent?.url} serves this sidecar${profile.identity ? ` as ${profile.identity}` : ''}`)]
+  if (profile === undefined) return [report.problem(`${parent?.url} is not a Terramirror`, 'Check parent.url.')]
+  const findings = [report.ok(`${parent?.url} serves this sidecar${profile.identity ? ` as ${profile.identity}` : ''}`)]
   if (profile.ignoresToken) {
     const text = 'the parent does not know the token, and treats this sidecar as anonymous'
-    findings.push(about.warning(text, 'Check parent.tokenFile, and "auth" at the parent.'))
+    findings.push(report.warning(text, 'Check parent.tokenFile, and "auth" at the parent.'))
   }
   const isOffered = (key: string): boolean =>
     findOriginKey(profile.origins, key) !== undefined || profile.origins.some((host) => findOriginKey([key], host))
@@ -35,5 +35,5 @@ export async function checkParent(context: CheckContext, signal: AbortSignal): P
   ]
   if (missing.length === 0) return findings
   const remedy = "Add them to the parent's configuration and to the sidecar's policy there, or remove them here."
-  return [...findings, about.warning(`the parent does not offer ${missing.join(', ')}`, remedy)]
+  return [...findings, report.warning(`the parent does not offer ${missing.join(', ')}`, remedy)]
 }

@@ -5,25 +5,25 @@ import { createProxySelector } from '../base/net/proxy.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** Whether the proxy to the origins is there. What it lets through is told with each origin. */
+/** Checks that the upstream proxy accepts connections. Each origin's check reports whether the proxy allows it. */
 export async function checkProxy(
   { config, isOffline }: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout('proxy')
+  const report = findingsAbout('proxy')
   const { proxy: text } = config.upstream
-  if (text === undefined || text === 'off') return [about.ok('none: origins are reached directly')]
+  if (text === undefined || text === 'off') return [report.ok('none: origins are reached directly')]
   // The public registry stands for all hosts that are not loopback.
   const proxy = createProxySelector({ httpsProxy: text, noProxy: '' }).find(new URL('https://registry.terraform.io/'))
-  if (config.mode === 'sealed') return [about.skipped('the mirror is sealed and contacts no origin')]
-  if (proxy === undefined || isOffline) return [about.skipped('no origin is contacted (--offline)')]
+  if (config.mode === 'sealed') return [report.skipped('the mirror is sealed and contacts no origin')]
+  if (proxy === undefined || isOffline) return [report.skipped('no origin is contacted (--offline)')]
   const { url } = proxy
   const port = Number(url.port || (url.protocol === 'https:' ? 443 : 80))
   const error = await tryToConnect(bareHostname(url), port, signal)
-  if (error === undefined) return [about.ok(`${url.host} accepts connections`)]
+  if (error === undefined) return [report.ok(`${url.host} accepts connections`)]
   const fault = `${url.host} does not accept a connection: ${errnoOf(error) ?? error.message}`
   return [
-    about.problem(
+    report.problem(
       fault,
       'Check upstream.proxy (or the environment variable HTTPS_PROXY), and that the proxy is running.',
     ),

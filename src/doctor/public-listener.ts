@@ -8,61 +8,61 @@ import { isHealthy } from './client-view.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { requestMirror } from './mirror-request.ts'
 
-/** Whether the mirror responds on its port, or, while it does not run, could listen there. */
+/** Checks that the mirror responds on its port or, if it is stopped, that it could listen there. */
 export async function checkListener(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, isRunning, otherUser } = context
-  const about = findingsAbout('listener')
+  const report = findingsAbout('listener')
   const { host, port } = config.listen
-  if (port === 0) return [about.ok('listen.port is 0: the system chooses a free port')]
-  if (otherUser !== undefined) return [await judgeFromOutside(config, otherUser, signal)]
+  if (port === 0) return [report.ok('listen.port is 0: the system chooses a free port')]
+  if (otherUser !== undefined) return [await checkWithoutFileAccess(config, otherUser, signal)]
   if (!isRunning) return [await judgePort({ check: 'listener', key: 'listen', host, port })]
   const problem = await findHealthProblem(config)
-  if (problem === undefined) return [about.ok(`the mirror responds on ${host} port ${port}`)]
+  if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
-  return [about.problem(`the mirror is running, but ${problem}`, remedy)]
+  return [report.problem(`the mirror is running, but ${problem}`, remedy)]
 }
 
-/** Without the files of the mirror, only its response shows whether it is one. */
-async function judgeFromOutside({ listen }: Config, otherUser: string, signal: AbortSignal): Promise<Finding> {
-  const about = findingsAbout('listener')
-  const place = `${listen.host} port ${listen.port}`
+/** Without access to the mirror's files, only the response shows whether the server is a mirror. */
+async function checkWithoutFileAccess({ listen }: Config, otherUser: string, signal: AbortSignal): Promise<Finding> {
+  const report = findingsAbout('listener')
+  const location = `${listen.host} port ${listen.port}`
   const address = localAddress(listen.host)
   const host = address.includes(':') ? `[${address}]` : address
   const url = new URL(`${listen.tls === 'off' ? 'http' : 'https'}://${host}:${listen.port}/healthz`)
   const response = await requestMirror(url, {}, signal).catch(() => undefined)
-  if (response !== undefined && isHealthy(response)) return about.ok(`a mirror responds on ${place}`)
-  return about.skipped(`cannot tell whether the mirror responds on ${place}; run as ${otherUser}`)
+  if (response !== undefined && isHealthy(response)) return report.ok(`a mirror responds on ${location}`)
+  return report.skipped(`cannot tell whether the mirror responds on ${location}; run as ${otherUser}`)
 }
 
 export interface WantedPort {
   readonly check: string
-  /** The key of the configuration that names it. */
+  /** The setting that configures the port. */
   readonly key: 'listen' | 'admin.listen'
   readonly host: string
   readonly port: number
 }
 
-/** Tries whether one could listen there, for a moment. */
+/** Binds the port briefly. */
 export async function judgePort({ check, key, host, port }: WantedPort): Promise<Finding> {
-  const about = findingsAbout(check)
+  const report = findingsAbout(check)
   const error = await tryToListen(host, port)
-  if (error === undefined) return about.ok(`${host} port ${port} is free`)
-  const place = `cannot listen on ${host} port ${port}`
+  if (error === undefined) return report.ok(`${host} port ${port} is free`)
+  const failure = `cannot listen on ${host} port ${port}`
   switch (errnoOf(error)) {
     case 'EADDRINUSE':
-      return about.problem(
-        `${place}: another process listens there, and it is not the mirror of this data directory`,
+      return report.problem(
+        `${failure}: another process listens there, and it is not the mirror of this data directory`,
         `Stop it, or set ${key}.port.`,
       )
     case 'EACCES':
-      return about.problem(
-        `${place}: this user may not use that port`,
+      return report.problem(
+        `${failure}: this user may not use that port`,
         `Use a port from 1024 up, or run this as the mirror's user.`,
       )
     case 'EADDRNOTAVAIL':
-      return about.problem(`${place}: this machine has no such address`, `Set ${key}.host.`)
+      return report.problem(`${failure}: this machine has no such address`, `Set ${key}.host.`)
     default:
-      return about.problem(`${place}: ${error.message}`, `Set ${key}.host and ${key}.port.`)
+      return report.problem(`${failure}: ${error.message}`, `Set ${key}.host and ${key}.port.`)
   }
 }
 

@@ -16,17 +16,17 @@ const PRERELEASE = /^\d+\.\d+\.\d+-/
 export interface RegistryProbe {
   readonly origin: NamedOrigin
   readonly upstream: ProviderUpstream
-  /** `NAMESPACE/TYPE`; without one only discovery is looked at. */
+  /** `NAMESPACE/TYPE`. If undefined, only service discovery is checked. */
   readonly provider: string | undefined
   readonly now: Date
 }
 
-/** Discovery, a list of versions, one download document, SHA256SUMS and its signature, as the mirror itself judges them. */
+/** Checks discovery, a version list, one download's metadata, and the signed SHA256SUMS, as the mirror does. */
 export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): Promise<readonly Finding[]> {
   const { origin, upstream, provider } = probe
   const { hostname } = origin
-  const list = findingsAbout(`origin ${hostname}: versions`)
-  // Without a provider of its own, the response for this one shows at least whether there is a registry.
+  const report = findingsAbout(`origin ${hostname}: versions`)
+  // If no provider is known, the response for hashicorp/null at least shows whether this is a registry.
   const address = parseProviderAddressText(`${hostname}/${provider ?? 'hashicorp/null'}`)
   const name = `${address.namespace}/${address.type}`
   let listed: ListedVersion | undefined
@@ -35,59 +35,64 @@ export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): 
     listed = versions.findLast(({ version }) => !PRERELEASE.test(version)) ?? versions.at(-1)
     if (listed === undefined) {
       return [
-        list.warning(`it lists no version of ${name}`, 'Name a provider that it has: --provider HOST/NAMESPACE/TYPE.'),
+        report.warning(
+          `it lists no version of ${name}`,
+          'Name a provider that it has: --provider HOST/NAMESPACE/TYPE.',
+        ),
       ]
     }
   } catch (error) {
     if (isMirrorError(error) && error.is('PROVIDER_NOT_FOUND')) {
       if (provider === undefined) {
         return [
-          list.ok('it responds as a registry; to test more, name one of its providers: --provider HOST/NAMESPACE/TYPE'),
+          report.ok(
+            'it responds as a registry; to test more, name one of its providers: --provider HOST/NAMESPACE/TYPE',
+          ),
         ]
       }
       return [
-        list.problem(
+        report.problem(
           error.message,
           `Check that the token of this origin covers ${name}, or name another provider: --provider.`,
         ),
       ]
     }
-    return [list.problem(messageOf(error), remedyFor(error, hostname))]
+    return [report.problem(messageOf(error), getRemedy(error, hostname))]
   }
-  const found = list.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
-  return [found, await judgeRelease(probe, { address, listed }, signal)]
+  const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
+  return [found, await checkRelease(probe, { address, listed }, signal)]
 }
 
-async function judgeRelease(
+async function checkRelease(
   { origin, upstream, now }: RegistryProbe,
   { address, listed }: { address: ProviderAddress; listed: ListedVersion },
   signal: AbortSignal,
 ): Promise<Finding> {
   const { hostname, settings } = origin
-  const about = findingsAbout(`origin ${hostname}: download and signature`)
+  const report = findingsAbout(`origin ${hostname}: download and signature`)
   const name = `${address.namespace}/${address.type} ${listed.version}`
   const usual = listed.platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
   const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
-    const patience = AbortSignal.timeout(DOCUMENT_LIMIT_MS)
-    const query = { address, spelling: listed.spelling, platforms: [platform], extend: false, patience }
-    const claim = await upstream.release(query, { signal: AbortSignal.any([signal, patience]), hops: [] })
+    const timeout = AbortSignal.timeout(DOCUMENT_LIMIT_MS)
+    const query = { address, spelling: listed.spelling, platforms: [platform], extend: false, patience: timeout }
+    const unverified = await upstream.release(query, { signal: AbortSignal.any([signal, timeout]), hops: [] })
     const rules = { ...settings.verification, everSigned: false }
-    const { packages, refused, unanswered } = await authenticateRelease(claim, rules, now)
+    const { packages, refused, unanswered } = await authenticateRelease(unverified, rules, now)
     const [authenticated] = packages
     const fault = refused[0]?.error ?? unanswered[0]?.error
     if (authenticated === undefined) {
       const reason = fault?.message ?? `${name} is not published for ${formatPlatform(platform)}`
-      return about.problem(`${name}: ${reason}`, fault ? remedyFor(fault, hostname) : invalidResponseRemedy(hostname))
+      return report.problem(`${name}: ${reason}`, fault ? getRemedy(fault, hostname) : invalidResponseRemedy(hostname))
     }
     const { authentication } = authenticated
-    return about.ok(
+    return report.ok(
       authentication.rule === 'signed-checksums'
         ? `${name} is signed by key ${authentication.signer.keyId}`
         : `${name} has checksums, and lists no key`,
     )
   } catch (error) {
-    return about.problem(`${name}: ${messageOf(error)}`, remedyFor(error, hostname))
+    return report.problem(`${name}: ${messageOf(error)}`, getRemedy(error, hostname))
   }
 }
 
@@ -115,7 +120,7 @@ function invalidResponseRemedy(host: string): string {
   return `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`
 }
 
-function remedyFor(error: unknown, hostname: string): string {
+function getRemedy(error: unknown, hostname: string): string {
   if (!isMirrorError(error)) return 'Try again.'
   if (error.is('UPSTREAM_STATUS') && [401, 403].includes(error.fields.upstreamStatus)) {
     return `Set the right token at origins["${hostname}"].token; a 403 may also be a firewall or a region block.`

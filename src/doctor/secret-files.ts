@@ -15,7 +15,7 @@ export async function checkSecretFiles(
   file: string | undefined,
   cwd: string,
 ): Promise<readonly Finding[]> {
-  const about = findingsAbout('secret files')
+  const report = findingsAbout('secret files')
   const source = resolve(cwd, file ?? findConfigFile(cwd))
   const text = await readFile(source, 'utf8').catch(() => '')
   const directory = dirname(source)
@@ -29,17 +29,17 @@ export async function checkSecretFiles(
   const files = new Set([...named, ...keys, ...(INLINE_SECRET.test(text) ? [source] : [])])
   const findings: Finding[] = []
   for (const path of files) {
-    const facts = await stat(path).catch(() => undefined)
-    if (facts === undefined || (facts.mode & OTHERS) === 0) continue
-    const mode = `0${(facts.mode & 0o777).toString(8)}`
+    const stats = await stat(path).catch(() => undefined)
+    if (stats === undefined || (stats.mode & OTHERS) === 0) continue
+    const mode = `0${(stats.mode & 0o777).toString(8)}`
     const text = `${path} contains a secret, and every user of this machine can read it (mode ${mode})`
-    findings.push(about.warning(text, `chmod 0640 ${path}, with the mirror's user as its owner or group.`))
+    findings.push(report.warning(text, `chmod 0640 ${path}, with the mirror's user as its owner or group.`))
   }
   if (env.TERRAMIRROR_ADMIN_TOKEN !== undefined && env.TERRAMIRROR_ADMIN_TOKEN.length < 16) {
     const text = 'TERRAMIRROR_ADMIN_TOKEN is short enough to guess'
-    findings.push(about.warning(text, 'Use at least 32 random characters, or let the mirror create a token.'))
+    findings.push(report.warning(text, 'Use at least 32 random characters, or let the mirror create a token.'))
   }
-  return findings.length > 0 ? findings : [about.ok(describe(files.size))]
+  return findings.length > 0 ? findings : [report.ok(describe(files.size))]
 }
 
 function describe(count: number): string {

@@ -21,10 +21,10 @@ import { findSignatureFiles, readSignatureFiles } from '../terraform/verify/sign
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-const about = findingsAbout('seed')
+const report = findingsAbout('seed')
 const RETRY = 'Correct that, then send SIGHUP or restart the mirror.'
 
-/** Whether `trustedExportKeys` can be read, and then the seed. */
+/** Checks that `trustedExportKeys` can be read, and then checks the seed. */
 export async function checkSeed(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
   const { trustedExportKeys } = context.config
   try {
@@ -49,27 +49,29 @@ async function checkSeedFiles(context: CheckContext, signal: AbortSignal): Promi
   const { config, isRunning, otherUser } = context
   const { seed, dataDir } = config
   if (seed === undefined) return []
-  if (otherUser !== undefined) return [about.closed(dataDir, otherUser)]
+  if (otherUser !== undefined) return [report.closed(dataDir, otherUser)]
   const record = SeedRecord.parse(
     parseJson(await readFile(join(dataDir, 'records', recordFile(SEED_KEY))).catch(() => '')),
   )
   const { findings, paths, newPaths, addresses } = await inspect(seed, record, context, signal)
   for (const line of suggestSources(config, addresses))
-    findings.push(about.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`))
+    findings.push(
+      report.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`),
+    )
   if (findings.length === 0 && addresses.size === 0 && record.files.every(({ items }) => items === 0))
-    return [about.problem(`${seed} has no items`, 'Warm the online mirror, and export again.')]
+    return [report.problem(`${seed} has no items`, 'Warm the online mirror, and export again.')]
   if (record.problems.length > 0 && !findings.some(({ verdict }) => verdict === 'problem'))
     findings.push(
-      (isRunning ? about.problem : about.warning)(
+      (isRunning ? report.problem : report.warning)(
         `the last import failed: ${record.problems.join('; ')}`,
         'Once that is corrected, send SIGHUP or restart the mirror.',
       ),
     )
   if (findings.length > 0) return findings
-  if (newPaths.length === 0) return [about.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`)]
-  if (!isRunning) return [about.ok(`the next start imports ${newPaths.join(', ')}`)]
+  if (newPaths.length === 0) return [report.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`)]
+  if (!isRunning) return [report.ok(`the next start imports ${newPaths.join(', ')}`)]
   return [
-    about.warning(
+    report.warning(
       `not imported yet: ${newPaths.join(', ')}`,
       "Wait if the mirror's log shows a running import. Otherwise send SIGHUP.",
     ),
@@ -78,12 +80,12 @@ async function checkSeedFiles(context: CheckContext, signal: AbortSignal): Promi
 
 async function inspect(seed: string, record: SeedRecord, { config, now }: CheckContext, signal: AbortSignal) {
   const findings: Finding[] = []
-  const report = (path: string, error: unknown): undefined => {
-    if (signal.aborted) findings.push(about.skipped(`${path} could not be read completely in time`))
-    else if (isMirrorError(error)) findings.push(about.problem(`${path}: ${error.message}`, RETRY))
+  const addError = (path: string, error: unknown): undefined => {
+    if (signal.aborted) findings.push(report.skipped(`${path} could not be read completely in time`))
+    else if (isMirrorError(error)) findings.push(report.problem(`${path}: ${error.message}`, RETRY))
     else throw error
   }
-  const { paths = [] } = (await listSeed(seed).catch((error) => report(seed, error))) ?? {}
+  const { paths = [] } = (await listSeed(seed).catch((error) => addError(seed, error))) ?? {}
   const newPaths: string[] = []
   const addresses = new Set<string>()
   for (const path of paths) {
@@ -97,7 +99,7 @@ async function inspect(seed: string, record: SeedRecord, { config, now }: CheckC
       await verify?.(read)
       for await (const address of readAddresses(read())) addresses.add(address)
     } catch (error) {
-      report(path, error)
+      addError(path, error)
     }
   }
   return { findings, paths, newPaths, addresses }
@@ -111,7 +113,7 @@ async function* readAddresses(archive: AsyncIterable<Uint8Array>): AsyncGenerato
       if (typeof address === 'string') yield address
     } else {
       const hash = createHash('sha256')
-      for await (const piece of entry.bytes) hash.update(piece)
+      for await (const chunk of entry.bytes) hash.update(chunk)
       if (hash.digest('hex') !== entry.digest) throw invalidExport(`the file ${entry.digest} in it is damaged`)
     }
   }

@@ -6,33 +6,33 @@ import { localAddress } from '../config/address-kinds.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** Whether the running mirror uses the certificate of the file. */
+/** Checks that the running mirror serves the certificate in its certificate file. */
 export async function checkServedCertificate(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
-  const about = findingsAbout('served certificate')
+  const report = findingsAbout('served certificate')
   const { listen, stateDir } = context.config
   const { tls, host, port } = listen
-  if (tls === 'off') return [about.skipped('listen.tls is off')]
-  if (context.otherUser !== undefined) return [about.closed(stateDir, context.otherUser)]
-  if (!context.isRunning || port === 0) return [about.skipped('the mirror is not running, or its port is not known')]
+  if (tls === 'off') return [report.skipped('listen.tls is off')]
+  if (context.otherUser !== undefined) return [report.closed(stateDir, context.otherUser)]
+  if (!context.isRunning || port === 0) return [report.skipped('the mirror is not running, or its port is not known')]
   const file = 'certFile' in tls ? tls.certFile : join(stateDir, 'tls', 'server.pem')
   const [own] = await readCertificates(file)
   const served = await readServed(localAddress(host), port, signal)
   if (typeof served === 'string') {
     return [
-      about.problem(`${host} port ${port} has no certificate: ${served}`, 'See the result of the listener check.'),
+      report.problem(`${host} port ${port} has no certificate: ${served}`, 'See the result of the listener check.'),
     ]
   }
-  if (own !== undefined && served.raw.equals(own.raw)) return [about.ok(`the mirror uses ${file}`)]
+  if (own !== undefined && served.raw.equals(own.raw)) return [report.ok(`the mirror uses ${file}`)]
   const text = `${host} port ${port} uses a different certificate from ${file}: one that is valid until ${served.validTo}`
   const remedy =
     'The mirror reads new files within seconds if key and certificate match. Otherwise see its log, or restart it.'
-  return [about.problem(text, remedy)]
+  return [report.problem(text, remedy)]
 }
 
-/** The certificate that a server shows, or why there is none. */
+/** The certificate that a server presents, or the reason why there is none. */
 function readServed(host: string, port: number, signal: AbortSignal): Promise<X509Certificate | string> {
   const { promise, resolve } = Promise.withResolvers<X509Certificate | string>()
-  // What is shown is compared, so nothing needs to be trusted.
+  // The certificate is only compared, so it need not be trusted.
   const socket = connect({ host, port, servername: 'localhost', rejectUnauthorized: false })
   const stop = () => socket.destroy(new Error('no response in time'))
   signal.addEventListener('abort', stop, { once: true })

@@ -4,7 +4,7 @@ import prettyBytes from 'pretty-bytes'
 import type { Config } from '../config/schema.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** With less, records and documents soon fail too. */
+/** With less free space, even records and metadata soon cannot be written. */
 const LOW_BYTES = 500_000_000
 const LOW_INODES = 1_000
 
@@ -13,49 +13,49 @@ export async function checkSpace({
   dataDir,
   archives,
 }: Pick<Config, 'dataDir' | 'archives'>): Promise<readonly Finding[]> {
-  const about = findingsAbout('space')
-  const { bavail, blocks, bsize, files, ffree } = await statfs(await nearest(dataDir))
+  const report = findingsAbout('space')
+  const { bavail, blocks, bsize, files, ffree } = await statfs(await findNearestExisting(dataDir))
   const free = bavail * bsize
   const total = blocks * bsize
   const { maxSize, minFree, maxArchiveSize } = archives
   const findings: Finding[] = []
   if (minFree !== undefined && minFree >= total) {
     const text = `archives.minFree (${prettyBytes(minFree)}) is more than the whole disk (${prettyBytes(total)}): the mirror cannot fetch anything`
-    findings.push(about.problem(text, 'Lower archives.minFree, or use a larger disk.'))
+    findings.push(report.problem(text, 'Lower archives.minFree, or use a larger disk.'))
   } else if (minFree !== undefined && free < minFree) {
     const text = `${prettyBytes(free)} is free, less than archives.minFree (${prettyBytes(minFree)}): the mirror evicts archives, and rejects requests for uncached archives`
-    findings.push(about.problem(text, 'Free space on that disk, or lower archives.minFree.'))
+    findings.push(report.problem(text, 'Free space on that disk, or lower archives.minFree.'))
   } else if (free < LOW_BYTES) {
     findings.push(
-      about.problem(`only ${prettyBytes(free)} is free`, 'Free space on that disk: nothing new can be cached.'),
+      report.problem(`only ${prettyBytes(free)} is free`, 'Free space on that disk: nothing new can be cached.'),
     )
   } else if (free < maxArchiveSize && (maxSize === undefined || maxSize > free)) {
     const text = `${prettyBytes(free)} is free, less than the largest archive that the mirror accepts (archives.maxArchiveSize, ${prettyBytes(maxArchiveSize)})`
     findings.push(
-      about.warning(text, 'Free space on that disk, or set archives.maxSize so that old archives are evicted.'),
+      report.warning(text, 'Free space on that disk, or set archives.maxSize so that old archives are evicted.'),
     )
   }
   if (maxSize !== undefined && maxSize > total) {
     const text = `archives.maxSize (${prettyBytes(maxSize)}) is more than the whole disk (${prettyBytes(total)}): the disk will be full first`
-    findings.push(about.warning(text, 'Lower archives.maxSize, or set archives.minFree too.'))
+    findings.push(report.warning(text, 'Lower archives.maxSize, or set archives.minFree too.'))
   }
   if (files > 0 && ffree < LOW_INODES) {
     findings.push(
-      about.problem(
+      report.problem(
         `the file system has only ${ffree} inodes left`,
         'Remove small files there, or create a file system with more inodes.',
       ),
     )
   }
-  return findings.length > 0 ? findings : [about.ok(`${prettyBytes(free)} of ${prettyBytes(total)} is free`)]
+  return findings.length > 0 ? findings : [report.ok(`${prettyBytes(free)} of ${prettyBytes(total)} is free`)]
 }
 
-async function nearest(path: string): Promise<string> {
+async function findNearestExisting(path: string): Promise<string> {
   for (let found = path; ; found = dirname(found)) {
-    const isThere = await stat(found).then(
+    const exists = await stat(found).then(
       () => true,
       () => false,
     )
-    if (isThere || found === dirname(found)) return found
+    if (exists || found === dirname(found)) return found
   }
 }

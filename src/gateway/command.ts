@@ -68,8 +68,8 @@ function matching(pattern: RegExp, expected: string): (text: string) => string {
   }
 }
 
-function repeated(parse: (text: string) => string): (text: string, earlier?: string[]) => string[] {
-  return (text, earlier = []) => [...earlier, parse(text)]
+function repeated(parse: (text: string) => string): (text: string, previous?: string[]) => string[] {
+  return (text, previous = []) => [...previous, parse(text)]
 }
 
 function parsePort(text: string): number {

@@ -11,7 +11,9 @@ import { listOwnGateways } from './reconcile/gateway-classes.ts'
 import { type Plan, reconcile } from './reconcile/reconcile.ts'
 import type { GatewaySettings } from './settings.ts'
 
-/** The pause after a round is a multiple of its duration, so a busy cluster leaves most of the time to requests. */
+/**
+ * The pause after reconciling is a multiple of its duration, so that requests get most of the time in a busy cluster.
+ */
 const PAUSE_FACTOR = 4
 const MIN_PAUSE_MS = 20
 const MAX_PAUSE_MS = 1_000
@@ -24,9 +26,9 @@ export interface ControllerParts {
   readonly log: Log
 }
 
-/** Runs a round after each change in the cluster, until it is disposed. */
+/** Reconciles after each change in the cluster, until it is disposed. */
 export class Controller implements AsyncDisposable {
-  /** True from the first routing table on, also while the API server is away. */
+  /** True once the first routing table is applied. Stays true while the API server is unreachable. */
   isReady = false
 
   readonly #parts: ControllerParts
@@ -60,7 +62,9 @@ export class Controller implements AsyncDisposable {
     while (!this.#isStopping) {
       this.#change = Promise.withResolvers()
       const start = performance.now()
-      await this.#round().catch((err: unknown) => log.error({ err }, 'cannot reconcile; the last routes stay in use'))
+      await this.#reconcileOnce().catch((err: unknown) =>
+        log.error({ err }, 'cannot reconcile; the last routes stay in use'),
+      )
       const ms = Math.round(performance.now() - start)
       log.debug({ ms }, 'reconciled')
       await sleep(Math.min(MIN_PAUSE_MS + PAUSE_FACTOR * ms, MAX_PAUSE_MS))
@@ -68,7 +72,7 @@ export class Controller implements AsyncDisposable {
     }
   }
 
-  async #round(): Promise<void> {
+  async #reconcileOnce(): Promise<void> {
     const { settings, dataPlane, log } = this.#parts
     const read = await this.#watches.read((reader) => this.#plan(readCluster(reader, settings)))
     if (read !== undefined) await dataPlane.apply(read.result.table)

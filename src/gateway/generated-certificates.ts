@@ -11,49 +11,49 @@ import type { Write } from './kubernetes/writer.ts'
 import { type ListenerCertificate, parseListenerCertificate } from './listener-certificate.ts'
 import type { GatewaySettings } from './settings.ts'
 
-const REPLACE_AUTHORITY = 'Remove the data of that Secret to get a new CA, which all clients must then trust'
+const REPLACE_CA_REMEDY = 'Remove the data of that Secret to get a new CA, which all clients must then trust'
 
 /** For each hostname, its certificate or a sentence that says why it has none. */
 export type CertificatesByHostname = ReadonlyMap<string, ListenerCertificate | string>
 
 /**
- * Issues certificates for listeners. The replicas share the authority through a Secret: the first to fill it wins. Each
+ * Issues certificates for listeners. The replicas share the CA through a Secret, and the first to fill it wins. Each
  * replica keeps its own server certificates in memory, and replaces them every 30 days.
  */
 export class GeneratedCertificates {
   readonly #settings: GatewaySettings
   #issued: { secret: DataObject; at: number; certificates: CertificatesByHostname } | undefined
-  /** Kept until the Secret is filled, so that the writer recognizes a repeated write. */
-  #newAuthority: Record<string, string> | undefined
+  /** Kept until the Secret is filled, so that the write queue recognizes a repeated write. */
+  #newCa: Record<string, string> | undefined
 
   constructor(settings: GatewaySettings) {
     this.#settings = settings
   }
 
-  /** Certificates for the hostnames, and the write that creates the authority if there is none yet. */
+  /** Returns certificates for the hostnames, and the write that creates the CA if there is none yet. */
   async update(
     cluster: Pick<Cluster, 'findData'>,
     hostnames: readonly string[],
     now: Date,
   ): Promise<{ certificates: CertificatesByHostname; writes: Write[] }> {
-    const refuse = (reason: string, ...writes: Write[]) => ({
+    const failAll = (reason: string, ...writes: Write[]) => ({
       certificates: new Map(hostnames.map((hostname) => [hostname, reason])),
       writes,
     })
     if (hostnames.length === 0) return { certificates: new Map(), writes: [] }
     const { namespace, authoritySecret, certificateDomains } = this.#settings
     const secret = cluster.findData('Secret', namespace, authoritySecret)
-    if (typeof secret === 'string') return refuse(secret)
+    if (typeof secret === 'string') return failAll(secret)
     if (secret.data !== undefined) return { certificates: await this.#issueAll(secret, hostnames, now), writes: [] }
-    if (certificateDomains.length === 0) return refuse('Start the gateway with --certificate-domain for this hostname')
-    return refuse('The certificate authority is being created', await this.#createAuthority(secret, now))
+    if (certificateDomains.length === 0) return failAll('Start the gateway with --certificate-domain for this hostname')
+    return failAll('The certificate authority is being created', await this.#createCa(secret, now))
   }
 
   async #issueAll(secret: DataObject, hostnames: readonly string[], now: Date): Promise<CertificatesByHostname> {
-    this.#newAuthority = undefined
+    this.#newCa = undefined
     const last = this.#issued
-    const isSameAuthority = JSON.stringify(last?.secret.data) === JSON.stringify(secret.data)
-    const current = last && isSameAuthority && now.getTime() - last.at < RENEWAL_MS ? last : undefined
+    const isSameCa = JSON.stringify(last?.secret.data) === JSON.stringify(secret.data)
+    const current = last && isSameCa && now.getTime() - last.at < RENEWAL_MS ? last : undefined
     const certificates = new Map<string, ListenerCertificate | string>()
     for (const hostname of new Set(hostnames)) {
       certificates.set(hostname, current?.certificates.get(hostname) ?? (await issue(secret, hostname, now)))
@@ -62,33 +62,33 @@ export class GeneratedCertificates {
     return certificates
   }
 
-  async #createAuthority({ metadata }: DataObject, now: Date): Promise<Write> {
+  async #createCa({ metadata }: DataObject, now: Date): Promise<Write> {
     const { namespace, name, uid, resourceVersion } = metadata
-    if (this.#newAuthority === undefined) {
+    if (this.#newCa === undefined) {
       // Name constraints without any IP address would permit all of them.
       const names = [...this.#settings.certificateDomains, '127.0.0.1']
       const { authority, keyPem } = await createCertificateAuthority(names, now)
-      this.#newAuthority = { 'ca.crt': authority.certificate.toString(), 'ca.key': keyPem }
+      this.#newCa = { 'ca.crt': authority.certificate.toString(), 'ca.key': keyPem }
     }
-    const body = { metadata: { resourceVersion }, stringData: this.#newAuthority }
+    const body = { metadata: { resourceVersion }, stringData: this.#newCa }
     return { id: uid, method: 'PATCH', path: `/api/v1/namespaces/${namespace}/secrets/${name}`, body }
   }
 }
 
 async function issue(secret: DataObject, hostname: string, now: Date): Promise<ListenerCertificate | string> {
-  const refuse = (reason: string) => `The CA in Secret ${keyOf(secret)} ${reason}. ${REPLACE_AUTHORITY}`
+  const describeProblem = (reason: string) => `The CA in Secret ${keyOf(secret)} ${reason}. ${REPLACE_CA_REMEDY}`
   try {
-    const authority = await parseCertificateAuthority(secretValue(secret, 'ca.key'), secretValue(secret, 'ca.crt'))
-    const obstacle = findObstacle(authority, hostname, now)
-    if (obstacle !== undefined) return refuse(obstacle)
-    return parseListenerCertificate(await issueServerCertificate(authority, [hostname], now))
+    const ca = await parseCertificateAuthority(secretValue(secret, 'ca.key'), secretValue(secret, 'ca.crt'))
+    const problem = findCaProblem(ca, hostname, now)
+    if (problem !== undefined) return describeProblem(problem)
+    return parseListenerCertificate(await issueServerCertificate(ca, [hostname], now))
   } catch {
-    return refuse('is not a certificate (ca.crt) with its P-256 key (ca.key)')
+    return describeProblem('is not a certificate (ca.crt) with its P-256 key (ca.key)')
   }
 }
 
-function findObstacle(authority: CertificateAuthority, hostname: string, now: Date): string | undefined {
-  if (authority.certificate.validToDate < now) return 'has expired'
-  if (isPermitted(hostname, authority.permitted)) return undefined
-  return `is allowed to sign only for ${authority.permitted?.domains.join(', ')}. Add --certificate-domain for ${hostname}`
+function findCaProblem(ca: CertificateAuthority, hostname: string, now: Date): string | undefined {
+  if (ca.certificate.validToDate < now) return 'has expired'
+  if (isPermitted(hostname, ca.permitted)) return undefined
+  return `is allowed to sign only for ${ca.permitted?.domains.join(', ')}. Add --certificate-domain for ${hostname}`
 }

@@ -15,7 +15,7 @@ export interface GatewayPort {
   readonly listeners: ReadonlyMap<string, VirtualHost>
 }
 
-/** One listener. An invalid one has no matches, but keeps its hostname from the other listeners. */
+/** One listener. An invalid listener has no matches, but other listeners still do not get its hostname. */
 export interface VirtualHost {
   readonly certificate: ListenerCertificate | undefined
   /** By hostname pattern of the route, in order of precedence. */

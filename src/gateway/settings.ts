@@ -1,4 +1,4 @@
-/** What the command line decides. All replicas must have the same settings. */
+/** From the command line. All replicas must have the same settings. */
 export interface GatewaySettings {
   readonly controllerName: string
   /** Where the gateway's pods, Services and certificate authority are. */

@@ -8,7 +8,7 @@ import { TooOld } from './api/failure.ts'
 import { formatItem, type Item, joinWords, parseItem } from './item.ts'
 import { parseWholeRepository } from './repository.ts'
 
-/** Everything cached that an item names. `replica` is set if these are the items of one replica of a fleet. */
+/** The cached items that match an argument. `replica` is set if they cover only one replica of a fleet. */
 export interface CachedItems {
   readonly items: readonly (ItemPage['items'][number] | UncachedItem)[]
   readonly replica?: string | undefined
@@ -48,7 +48,10 @@ export function toJsonRow(row: CachedItems['items'][number]): object {
   return { ...row, firstSeenAt: row.publishedAt, cachedAt: row.publishedAt, uncached: true }
 }
 
-/** Requests everything that the mirror has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
+/**
+ * Fetches all matching cached items. With `published`, includes uncached in-house items.
+ * @throws CommandError
+ */
 export async function findCached(
   client: AdminClient,
   { kind, origin, path, version, platform }: Item,
@@ -76,8 +79,8 @@ export async function findCached(
 }
 
 /**
- * The one origin of these things, which the item itself may not name.
- * @throws CommandError if nothing is cached, or items of several origins
+ * The origin of the items, which the argument may have omitted.
+ * @throws CommandError if nothing is cached, or if the items come from several origins
  */
 export function soleOrigin(item: Item, { items, replica }: CachedItems): string {
   const origins = [...new Set(items.map(({ origin }) => origin))]
@@ -100,27 +103,27 @@ export function nothingCached(item: Item, replica?: string): CommandError {
 }
 
 /**
- * How the names of cached items begin that these words mean. Words with a host are the beginning itself, so that
- * `registry.acme.example/` means all of a registry; others name one provider or module, as in `hashicorp/aws 5.100.0`.
- * A `git::` name means one repository, unless it ends with a slash or colon.
- * @throws CommandError if nothing is cached under a name without a host, or in several origins; for several names
+ * Converts arguments to a prefix of item names. With a host, the arguments are the prefix itself, so
+ * `registry.acme.example/` selects a whole registry. Without one, they name one provider or module, as in
+ * `hashicorp/aws 5.100.0`. A `git::` name selects one repository, unless it ends with a slash or colon.
+ * @throws CommandError for several names, or if a name without a host is cached from no origin or from several
  */
 export async function findPrefix(
   client: AdminClient,
-  words: readonly string[],
+  args: readonly string[],
   { inFleet = false, published = false } = {},
 ): Promise<string> {
-  const text = joinWords(words).trim()
-  const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(words)
+  const text = joinWords(args).trim()
+  const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(args)
   if (repository !== undefined) return `${repository} `
   if (/[ @].*\//.test(text)) throw new CommandError('name one item or one name prefix at a time')
   const [host = ''] = text.split(/[/ ]/, 1)
   if (text === '' || /[.:]/.test(host)) return text
-  const item = parseItem(words)
+  const item = parseItem(args)
   let cached = await findCached(client, item, { published })
   if (inFleet && cached.replica !== undefined)
     cached = { items: [...cached.items, ...(await findCached(client, item, { scope: 'fleet' })).items] }
   const name = formatItem({ ...item, origin: soleOrigin(item, cached) })
-  // A version follows after a space: `hashicorp/aws` is not `hashicorp/awscc`.
+  // The trailing space keeps `hashicorp/aws` from matching `hashicorp/awscc`.
   return item.version === undefined ? `${name} ` : name
 }

@@ -8,7 +8,10 @@ import {
   SYNTAX,
 } from '../terraform/protocol/item-address.ts'
 
-/** What an operator names. Without an origin it means every host. Versions and platforms are validated by the mirror. */
+/**
+ * An item as the operator names it. Without `origin`, it matches every host. The mirror validates the version and
+ * platform.
+ */
 export interface Item {
   readonly kind: ItemKind
   readonly origin?: string
@@ -18,16 +21,17 @@ export interface Item {
   readonly platform?: string
 }
 
-/** Stands in for the one that the mirror takes: what is read here is given on without it. */
+/** Stands in for the mirror's default origin during parsing. It is not sent to the mirror. */
 export const DEFAULT_HOST = parseHostname('registry.terraform.io')
 
 /**
- * Reads the words of a command that name one thing: `hashicorp/aws`, `hashicorp/aws 5.100.0 linux_amd64` in one word or
- * three, `hashicorp/aws@5.100.0`; for a module `terraform-aws-modules/vpc/aws 5.1.0`. Any with a host before it.
- * @throws CommandError wrong use
+ * Parses the arguments that name one item: `hashicorp/aws`, `hashicorp/aws@5.100.0`,
+ * `hashicorp/aws 5.100.0 linux_amd64` as one argument or three, or `terraform-aws-modules/vpc/aws 5.1.0` for a module.
+ * Each may begin with a host.
+ * @throws CommandError (usage)
  */
-export function parseItem(words: readonly string[]): Item {
-  const [address = '', version, platform, ...rest] = joinWords(words).split(/\s+/)
+export function parseItem(args: readonly string[]): Item {
+  const [address = '', version, platform, ...rest] = joinWords(args).split(/\s+/)
   if (rest.length > 0) throw wrongUse(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }
   if (platform === undefined) return item
@@ -37,11 +41,11 @@ export function parseItem(words: readonly string[]): Item {
 }
 
 /** Puts a space before the version. An `@` that may end a password stays, so that messages hide the password. */
-export function joinWords(words: readonly string[]): string {
-  return words.join(' ').replace(/^([^:@]*(?::\d+\/[^:@]*)?)@(?!\S*\/)/, '$1 ')
+export function joinWords(args: readonly string[]): string {
+  return args.join(' ').replace(/^([^:@]*(?::\d+\/[^:@]*)?)@(?!\S*\/)/, '$1 ')
 }
 
-/** As the mirror names it; without a host where none was given. */
+/** Formats the name as the mirror does, but without a host if none was given. */
 export function formatItem({ origin, path, version, platform }: Item): string {
   const address = (origin === undefined ? path : [origin, ...path]).join('/')
   return [address, version, platform].filter((word) => word !== undefined).join(' ')

@@ -11,18 +11,18 @@ import { parseMirrorFolderPath } from '../terraform/protocol/mirror-folder.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 /** `index.json` or `VERSION.json` of a provider. */
-const DOCUMENT = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
+const METADATA_FILE = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
 
 /** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
 export interface MirrorDirectory {
   readonly path: string
-  /** Paths of the provider archives from there, with slashes. */
+  /** The relative paths of the provider archives, with slashes. */
   readonly archives: readonly string[]
-  /** Of all archives, in bytes. */
+  /** The total size of the archives. */
   readonly bytes: number
 }
 
-/** Looks for the archives in such a directory. @throws CommandError if there are none */
+/** @throws CommandError if the directory has no provider archives */
 export async function readMirrorDirectory(path: string): Promise<MirrorDirectory> {
   const entries = await readdir(path, { recursive: true, withFileTypes: true })
   const archives = entries
@@ -40,7 +40,10 @@ export async function readMirrorDirectory(path: string): Promise<MirrorDirectory
   return { path, archives, bytes: sizes.reduce((sum, size) => sum + size, 0) }
 }
 
-/** Makes a tar of its archives, behind the lock files that may prove them: those named, and its own. */
+/**
+ * Creates a tar of the archives. The given lock files and the directory's own come first, because they may be needed to
+ * verify the archives.
+ */
 export function packMirrorDirectory(directory: MirrorDirectory, lockFiles: readonly string[]): Readable {
   return Readable.from(packTar(listFiles(directory, lockFiles)), { objectMode: false })
 }
@@ -58,28 +61,29 @@ async function* listFiles({ path, archives }: MirrorDirectory, lockFiles: readon
 }
 
 /**
- * Unpacks a tar of such a directory into `path`, beside what is there: documents of providers that are there already name the old
- * and the new archives. @throws CommandError for any other file; what `bytes` throws
+ * Unpacks a tar into `path`, keeping existing files. A provider's metadata is merged, so that it lists both the old and
+ * the new archives.
+ * @throws CommandError for a file that does not belong there, or any error from `bytes`
  */
 export async function unpackMirrorDirectory(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
   const damaged = (cause: unknown) => new CommandError('the mirror sent a damaged tar', { cause })
   for await (const { name, content } of unpackTar(bytes, damaged)) {
     const target = join(path, name)
-    const isDocument = DOCUMENT.test(name)
-    if (!isDocument && parseMirrorFolderPath(name) === undefined) {
+    const isMetadata = METADATA_FILE.test(name)
+    if (!isMetadata && parseMirrorFolderPath(name) === undefined) {
       throw new CommandError(
         `the mirror sent ${JSON.stringify(name.slice(0, 200))}, which does not belong in this directory`,
       )
     }
     await mkdir(dirname(target), { recursive: true })
-    await writeAtomically(target, isDocument ? await mergeDocuments(target, content) : content)
+    await writeAtomically(target, isMetadata ? await mergeMetadata(target, content) : content)
   }
 }
 
-async function mergeDocuments(target: string, content: AsyncIterable<Uint8Array>): Promise<string> {
+async function mergeMetadata(target: string, content: AsyncIterable<Uint8Array>): Promise<string> {
   const added = parseJsonObject(await buffer(content)) ?? {}
   const before = parseJsonObject(await readFile(target, 'utf8').catch(() => '{}')) ?? {}
-  // Both documents have one key, `versions` or `archives`, with an object.
+  // Both kinds of file have one key, `versions` or `archives`, whose value is an object.
   const merged = Object.entries(added).map(([key, value]) => [key, { ...Object(before[key]), ...Object(value) }])
   return `${JSON.stringify(Object.fromEntries(merged), null, 2)}\n`
 }

@@ -9,7 +9,7 @@ export interface PageOptions<Item> {
   /** Every page, not only the first. */
   readonly all: boolean
   readonly columns: readonly Column<Item>[]
-  /** Told on standard error where there is nothing. */
+  /** The message on standard error if the list is empty. */
   readonly empty: string
   /** Converts an item for the JSON document. */
   readonly toJson?: (item: Item) => unknown
@@ -18,8 +18,8 @@ export interface PageOptions<Item> {
 }
 
 /**
- * Prints a list as its pages come, so that it may be longer than memory and its reader may leave.
- * @throws CommandError as `print`, and what the pages throw
+ * Prints each page as it arrives, so that the list need not fit in memory and the reader can close the pipe early.
+ * @throws the same errors as `print`, or any error from `pages`
  */
 export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options: PageOptions<Item>): Promise<void> {
   const { json, all, columns, empty, extra, toJson = (item) => item } = options

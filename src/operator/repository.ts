@@ -9,23 +9,24 @@ import {
 import type { AdminClient } from './api/client.ts'
 
 /**
- * Reads words that name a git repository, and perhaps a ref: `git::https://github.com/acme/net v1.0.0`, or a module's whole
- * `source`. Undefined if they name something else.
- * @throws CommandError wrong use
+ * Parses arguments that name a git repository and an optional ref: `git::https://github.com/acme/net v1.0.0`, or a
+ * module's whole `source`. Returns undefined if they name something else.
+ * @throws CommandError (usage)
  */
-export function parseRepository(
-  words: readonly string[],
-): { address: string; version: string | undefined } | undefined {
-  const [source = '', ref, ...rest] = words.join(' ').trim().split(/\s+/)
+export function parseRepository(args: readonly string[]): { address: string; version: string | undefined } | undefined {
+  const [source = '', ref, ...rest] = args.join(' ').trim().split(/\s+/)
   if (!isRepositoryName(source)) return undefined
   if (rest.length > 0) throw wrongUse('expected git::https://HOST/PATH [REF]')
   const address = formatRepositoryAddress(parseArgument(() => parseRepositoryName(source)))
   return { address, version: ref ?? findRepositoryCall(source)?.ref }
 }
 
-/** Like `parseRepository`, for commands that work on whole repositories. Returns the name. @throws CommandError wrong use */
-export function parseWholeRepository(words: readonly string[]): string | undefined {
-  const named = parseRepository(words)
+/**
+ * Like `parseRepositoryArgument`, for commands that work on whole repositories. Returns the address.
+ * @throws CommandError (usage)
+ */
+export function parseWholeRepository(args: readonly string[]): string | undefined {
+  const named = parseRepository(args)
   if (named?.version === undefined) return named?.address
   throw wrongUse(`a git repository is one item with all its refs; write ${named.address}`)
 }

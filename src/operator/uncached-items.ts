@@ -16,20 +16,20 @@ export async function isListedUncached(client: AdminClient, item: Item, error: u
   return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
 }
 
-/** Sends a request that needs a cached copy. If `words` name a listed version that has none, this fetches it first. */
+/** Sends a request that needs a cached copy. If `args` name a listed but uncached version, fetches it and retries. */
 export async function withCachedCopy<T>(
   client: AdminClient,
-  words: readonly string[],
+  args: readonly string[],
   send: () => Promise<T>,
 ): Promise<T> {
   try {
     return await send()
   } catch (error) {
-    const item = attempt(() => parseItem(words))
+    const item = attempt(() => parseItem(args))
     if (item?.version === undefined || !(await isListedUncached(client, item, error))) throw error
     const { version, platform = '*', ...address } = item
-    const wanted = { [`${item.kind}s`]: [{ source: formatItem(address), version }] }
-    const body = { ...wanted, platforms: [platform], followModules: false }
+    const selection = { [`${item.kind}s`]: [{ source: formatItem(address), version }] }
+    const body = { ...selection, platforms: [platform], followModules: false }
     const { id } = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmStarted })
     note(`${formatItem(item)} is not cached, so job ${id} fetches it from its in-house origin first`)
     await watchJob(client, id, { quiet: true, onInterrupt: 'cancel' })

@@ -21,7 +21,7 @@ const key = new IssuerKey()
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
 let mirror: LocalMirror
-/** The folder of the mirror, and that of a client without its configuration. */
+/** The mirror's directory, and the directory of a client without the mirror's configuration. */
 let server: Patient
 let laptop: Patient
 
@@ -44,11 +44,11 @@ afterAll(() => opened.disposeAsync())
 
 type Options = Partial<ExaminationOptions> & { token?: string; client?: string }
 
-/** Every examination also proves that no token or signed link is shown. */
-async function examine({ token, client, env, ...options }: Options, patient = server): Promise<Findings> {
+/** Every run also asserts that no token or signed link is shown. */
+async function examine({ token, client, env, ...options }: Options, fixture = server): Promise<Findings> {
   const trust = { SSL_CERT_FILE: join(mirror.dataDir, 'trust/ca.pem'), SSL_CERT_DIR: join(laptop.folder, 'none') }
-  if (client !== undefined) await patient.write('cli.tfrc', client)
-  const findings = await patient.examine({
+  if (client !== undefined) await fixture.write('cli.tfrc', client)
+  const findings = await fixture.examine({
     ...{ isOffline: true, providers: [], baseUrl: new URL(mirror.url) },
     ...(client === undefined ? {} : { clientFile: 'cli.tfrc' }),
     env: { ...trust, TERRAMIRROR_TOKEN: token, ...env },
@@ -58,15 +58,15 @@ async function examine({ token, client, env, ...options }: Options, patient = se
   return findings
 }
 
-describe('a healthy mirror with auth', () => {
-  test('gets no complaint without a token', async () => {
+describe('a healthy mirror with authentication', () => {
+  test('gets no warnings from doctor when no token is given', async () => {
     const findings = await examine({ isOffline: false })
     expect(findings.complaints).toEqual([])
     expect(findings.about('skipped base URL: documents')).toContain('--token-file')
     expect(findings.about('ok identity ci')).toContain('has 1 key')
   })
 
-  test('is checked with a package that the token may see', async () => {
+  test("is probed by doctor with a package that the token's policy allows", async () => {
     const findings = await examine({ tokenFile: await server.write('token', `\ufeff${RED}\r\n`) })
     expect(findings.complaints).toEqual([])
     expect(findings.about('ok base URL')).toMatch(/red\/widget arrive unchanged\n.*ranges arrive unchanged/)
@@ -75,13 +75,13 @@ describe('a healthy mirror with auth', () => {
     )
   })
 
-  test('tells operators what to type for modules and for named policies', async () => {
+  test('hints at --modules in "list", and at named policies in "policy"', async () => {
     await mirror.ask(`/v1/modules/${HOST}/red/net/aws/1.0.0/download`, as('red'))
     await expect.poll(async () => (await operate(mirror, 'list')).stderr).toContain('cached modules: 1; --modules')
     expect((await operate(mirror, 'policy')).stderr).toContain('"terramirror policy red"')
   })
 
-  test('passes the health check, and answers the commands of operators', async () => {
+  test('passes the health check and serves the operator commands', async () => {
     const config = await loadConfig({ set: [`listen.port=${new URL(mirror.url).port}`], cwd: server.folder, env: {} })
     expect(await findHealthProblem(config)).toBeUndefined()
     for (const line of ['list', 'stats', 'origins', 'verify', 'show red/widget', 'explain red/widget 1.0.0']) {
@@ -90,48 +90,49 @@ describe('a healthy mirror with auth', () => {
   })
 })
 
-describe('a token', () => {
+describe("doctor's token checks", () => {
   test.each([
     ['revoked', /which is revoked.*\n.*rejects it: the token was revoked/],
     ['foreign', /not in auth.tokens.*\n.*rejects it: this mirror does not know/],
-  ])('that is %s is refused by the configuration and by the mirror', async (name, reason) => {
+  ])('report that both the configuration and the running mirror reject a %s token', async (name, reason) => {
     const problems = (await examine({ token: tokenOf(name) })).about('problem token')
     expect(problems).toMatch(reason)
     expect(problems).not.toContain('run this with')
   })
 
-  test('is reported two weeks before it expires, and afterwards', async () => {
+  test('warn two weeks before a token expires, and report a problem once it has expired', async () => {
     const at = (day: string) => examine({ token: tokenOf('expired'), now: () => new Date(day) })
     expect((await at('2089-12-18')).about('warning tokens')).toBe('')
     expect((await at('2089-12-20')).about('warning tokens')).toContain('auth.tokens.expired expires at 2090-01-02')
     expect((await at('2090-01-02')).about('problem token of')).toContain('which expired at 2090-01-02')
   })
 
-  test('is sent only to a server that is trusted', async () => {
+  test('send the token only to a server with a trusted certificate', async () => {
     expect((await examine({ token: RED }, laptop)).about('ok token')).toContain('accepts it')
     const env = { SSL_CERT_FILE: join(laptop.folder, 'origin-ca.pem') }
     expect((await examine({ token: RED, env }, laptop)).about('skipped token')).toContain('no trusted connection')
   })
 
-  test('is tried behind a proxy that does not forward the page', async () => {
+  test('test the token behind a reverse proxy that forwards only /providers/', async () => {
     await using plain = await startMirror({ origin, config: { ...settings(), listen: { port: 0, tls: 'off' } } })
-    await using front = await startOddFront(plain.url, (answer) => {
-      if (!answer.path.startsWith('/providers/')) Object.assign(answer, { status: 404, headers: {}, body: Buffer.of() })
+    await using proxy = await startOddFront(plain.url, (response) => {
+      if (!response.path.startsWith('/providers/'))
+        Object.assign(response, { status: 404, headers: {}, body: Buffer.of() })
     })
-    const env = { SSL_CERT_FILE: await laptop.write('front.pem', front.caPem) }
-    const findings = await examine({ token: RED, env, baseUrl: new URL(front.url) }, laptop)
+    const env = { SSL_CERT_FILE: await laptop.write('front.pem', proxy.caPem) }
+    const findings = await examine({ token: RED, env, baseUrl: new URL(proxy.url) }, laptop)
     expect(findings.about('ok token')).toContain('accepts it')
     expect(findings.about('ok base URL')).toContain('the mirror responds')
   })
 
-  test('that is given in place of its file is not repeated', async () => {
+  test('do not print a token that was passed to --token-file by mistake', async () => {
     const args = ['--offline', '--config', join(laptop.folder, 'config.yaml'), '--token-file', RED]
     const { code, stdout } = await runCommand(['doctor', ...args])
     expect([code, stdout]).toEqual([1, expect.stringContaining('--token-file cannot be read (ENOENT)')])
     expect(stdout).not.toContain(RED)
   })
 
-  test("that counts as anonymous is reported, unless it may be the origin's own", async () => {
+  test("report a token that is treated as anonymous, unless it may be the origin's own token", async () => {
     await mirror.reload(settings({ anonymous: 'public' }))
     await using _ = { [Symbol.asyncDispose]: () => mirror.reload(settings()) }
     expect((await examine({ token: 'planted' })).about('problem token')).toContain('treats its holder as anonymous')
@@ -143,25 +144,25 @@ describe('a token', () => {
   })
 })
 
-test('doctor and stats report a refused reload, the token that survived it, and keys that wait for a restart', async () => {
-  await using patient = await createPatient(origin)
+test('doctor and stats report a rejected reload, a revoked token that still works, and a pending restart', async () => {
+  await using fixture = await createPatient(origin)
   const config = { ...twoTeams(), admin: { listen: { port: await freePort() } } }
-  await using running = await startMirror({ origin, folder: patient.folder, config })
+  await using running = await startMirror({ origin, folder: fixture.folder, config })
   const revoking = { ...config, ...twoTeams({ tokens: { red: tokenEntry('red', { revoked: true }) } }) }
-  const look = () => examine({ token: RED, baseUrl: new URL(running.url) }, patient)
+  const diagnose = () => examine({ token: RED, baseUrl: new URL(running.url) }, fixture)
   await running.reload({ ...config, mode: 'sealed' })
   await running.reload({ ...revoking, mode: 'sealed', upstream: { caFile: './missing' } })
-  const findings = await look()
+  const findings = await diagnose()
   expect(findings.about('problem reload')).toContain('upstream.caFile')
   expect(findings.about('warning reload')).toContain('changes to mode')
   expect(findings.about('problem token')).toContain('accepts it, although the configuration rejects it')
   expect((await operate(running, 'stats')).stdout).toMatch(/last reload +REJECTED.*\n.*caFile.*\nneeds restart +mode/)
   await running.reload(revoking)
-  expect((await look()).all.filter(({ check }) => check === 'reload')).toMatchObject([{ verdict: 'ok' }])
+  expect((await diagnose()).all.filter(({ check }) => check === 'reload')).toMatchObject([{ verdict: 'ok' }])
 })
 
-describe('a JWT', () => {
-  test('tells what its job would see', async () => {
+describe("doctor's JWT checks", () => {
+  test('report which providers the job with this JWT may use', async () => {
     const findings = await examine({ token: key.jwt(), providers: [`${HOST}/red/widget`, `${HOST}/blue/widget`] })
     expect(findings.about('ok token of')).toMatch(
       /identity ci, and the JWT is valid\n.*this job would see.*\n.*may use/,
@@ -175,26 +176,26 @@ describe('a JWT', () => {
     [{ exp: 1 }, /but the JWT has expired.*\n.*this job would see/],
     [{ ref: undefined, _claim_names: { ref: 'a' } }, /may match the identity ci, but .* left out the claim "ref"/],
     [{ nbf: 2 ** 33 }, /identity ci, but .* not valid yet/],
-  ])('with %o is explained', async (claims, reason) => {
+  ])('explain why a JWT with the claims %o is not accepted', async (claims, reason) => {
     expect((await examine({ token: key.jwt(claims) })).lines.join('\n')).toMatch(reason)
   })
 
-  test('with a wrong signature sees nothing', async () => {
+  test('report an invalid signature, and list no access for that JWT', async () => {
     const findings = await examine({ token: new IssuerKey().jwt({}, { kid: key.id }) })
     expect(findings.about('problem token')).toMatch(/identity ci, but .* signature is not valid/)
     expect(findings.about('ok token of')).toBe('')
   })
 })
 
-describe('a mirror that has never run', () => {
+describe('doctor on a mirror that has never run', () => {
   async function examineNew(more: More): Promise<Findings> {
-    await using patient = await createPatient(origin, { ...settings(), ...more })
-    const findings = await patient.examine({ env: { TERRAMIRROR_TOKEN: key.jwt() }, providers: [] })
-    expect(await readdir(patient.folder)).toEqual(['config.yaml', 'origin-ca.pem'])
+    await using fixture = await createPatient(origin, { ...settings(), ...more })
+    const findings = await fixture.examine({ env: { TERRAMIRROR_TOKEN: key.jwt() }, providers: [] })
+    expect(await readdir(fixture.folder)).toEqual(['config.yaml', 'origin-ca.pem'])
     return findings
   }
 
-  test('asks no issuer if it is sealed', async () => {
+  test('contacts no OIDC issuer if the mirror is sealed', async () => {
     origin.reset()
     expect((await examineNew({ mode: 'sealed' })).about('problem identity ci')).toContain('set "keys"')
     const keys = await laptop.write('keys.json', JSON.stringify(key.keySet))
@@ -206,13 +207,13 @@ describe('a mirror that has never run', () => {
     expect(origin.requests).toEqual([])
   })
 
-  test('needs its issuer, unlike one that has stored keys', async () => {
+  test('reports a failing OIDC issuer as a problem, but only warns once its keys are stored', async () => {
     using _ = origin.fault({ when: ({ url }) => url === '/keys' }, { status: 403 })
     expect((await examineNew({})).about('problem identity ci')).toMatch(/cannot be fetched: .*403/)
     expect((await examine({ isOffline: false })).about('warning identity ci')).toContain('stay in use')
   })
 
-  test('has its policies described, and their patterns for unknown hosts reported', async () => {
+  test('summarizes the policies, and reports patterns for unknown hosts', async () => {
     const providers = { include: ['hashicorp/*', '*/acme/*'], exclude: ['*/*/old'] }
     const findings = await examineNew({ policy: { providers, git: { exclude: ['git.test/a/b'] }, minimumAge: '3d' } })
     expect(findings.complaints.filter((line) => / policy[.:]/.test(line))).toEqual([
@@ -225,7 +226,7 @@ describe('a mirror that has never run', () => {
   })
 })
 
-describe('the configuration of a client', () => {
+describe("doctor's check of client credentials", () => {
   const withToken = () => networkMirrorConfig(mirror.baseUrl) + credentialsConfig(new URL(mirror.url).host, RED)
   const env = { [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: RED }
 
@@ -234,7 +235,7 @@ describe('the configuration of a client', () => {
     ['user-info', () => ({ client: networkMirrorConfig(mirror.baseUrl.replace('//', `//me:${RED}@`)) })],
     ['the path', () => ({ client: bothServicesConfig(`${mirror.url}t/${RED}/`) + credentialsConfig(HOST, 'other') })],
     ['TF_TOKEN', () => ({ client: bothServicesConfig(mirror.url) + credentialsConfig(HOST, 'other'), env })],
-  ])('has its token found in %s', async (_, options) => {
+  ])("finds the client's token in %s", async (_, options) => {
     const findings = await examine(options())
     expect(findings.complaints).toEqual([])
     expect(findings.about('ok token of')).toMatch(/auth.tokens.red.*accepts it/s)
@@ -247,7 +248,7 @@ describe('the configuration of a client', () => {
     ['_test: a token of the mirror is sent to', () => ({ client: withToken(), env })],
     ['rejected in a path', () => ({ client: bothServicesConfig(`${mirror.url}t/${tokenOf('blue')}/`) })],
     ['/t/TOKEN/providers/', () => ({ client: networkMirrorConfig(`${mirror.url}t/${RED}/providers`) })],
-  ])('is told: %s', async (text, options) => {
+  ])('reports misconfigured credentials with the message "%s"', async (text, options) => {
     expect((await examine(options())).complaints.join('\n')).toContain(text)
   })
 })

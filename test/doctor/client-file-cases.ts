@@ -1,13 +1,13 @@
-/** A client configuration, and what Terraform and OpenTofu make of it. */
+/** A CLI configuration, and how Terraform and OpenTofu treat it. */
 export interface ClientFileCase {
   readonly name: string
   readonly text: string
   /**
-   * `accepts`: without a word. `stops`: without a word too, and does not read the rest. `complains`: leaves out a part of
-   * the file. `ignores`: the whole file counts for nothing.
+   * `accepts`: prints no error. `stops`: prints no error, but does not read the rest. `complains`: skips part of the
+   * file. `ignores`: discards the whole file.
    */
   readonly client: 'accepts' | 'stops' | 'complains' | 'ignores'
-  /** Where the fault is. Clients do not tell it of JSON. */
+  /** The line of the error. Clients do not report it for JSON. */
   readonly line?: number
 }
 
@@ -24,7 +24,7 @@ export const CLIENT_FILES: readonly ClientFileCase[] = [
     client: 'accepts',
   },
   {
-    name: 'with Windows line ends',
+    name: 'with Windows line endings',
     text: `provider_installation {\r\n  network_mirror {\r\n    ${URL}\r\n  }\r\n}\r\n`,
     client: 'accepts',
   },
@@ -116,7 +116,7 @@ export const CLIENT_FILES: readonly ClientFileCase[] = [
     line: 5,
   },
   {
-    name: 'with a brace too many',
+    name: 'with an extra brace',
     text: `provider_installation {\n  ${NETWORK_MIRROR}\n}\n}\n`,
     client: 'ignores',
     line: 4,
@@ -135,13 +135,13 @@ export const CLIENT_FILES: readonly ClientFileCase[] = [
   },
   { name: 'with a colon as in YAML', text: 'provider_installation:\n  network_mirror:\n', client: 'ignores', line: 1 },
   {
-    name: 'with a path of Windows',
+    name: 'with an unescaped Windows path',
     text: `provider_installation { ${NETWORK_MIRROR} }\nplugin_cache_dir = "C:\\Users\\me"\n`,
     client: 'ignores',
     line: 2,
   },
   {
-    name: 'with a list for a folder',
+    name: 'with a list in place of a directory',
     text: `provider_installation { ${NETWORK_MIRROR} }\nplugin_cache_dir = ["/tmp"]\n`,
     client: 'ignores',
     line: 2,
@@ -173,19 +173,19 @@ export const CLIENT_FILES: readonly ClientFileCase[] = [
   },
   { name: 'without a url', text: 'provider_installation {\n  network_mirror {}\n}\n', client: 'complains', line: 2 },
   {
-    name: 'with a text for a list',
+    name: 'with a string in place of a list',
     text: `provider_installation {\n  network_mirror {\n    ${URL}\n    include = "*/*/*"\n  }\n}\n`,
     client: 'complains',
     line: 4,
   },
   {
-    name: 'with dev_overrides behind another method',
+    name: 'with dev_overrides after another method',
     text: `provider_installation {\n  ${NETWORK_MIRROR}\n  dev_overrides {}\n}\n`,
     client: 'complains',
     line: 3,
   },
   {
-    name: 'with dev_overrides of no provider',
+    name: 'with an invalid provider in dev_overrides',
     text: 'provider_installation {\n  dev_overrides {\n    "acme/my_widget" = "/tmp"\n  }\n}\n',
     client: 'complains',
     line: 3,
@@ -203,13 +203,13 @@ export const CLIENT_FILES: readonly ClientFileCase[] = [
     line: 1,
   },
   {
-    name: 'with a pattern that goes on behind a *',
+    name: 'with a name after a * in a pattern',
     text: `provider_installation { network_mirror { ${URL} include = ["*/*/aws"] } }`,
     client: 'complains',
     line: 1,
   },
   {
-    name: 'with an impossible host',
+    name: 'with an invalid host name',
     text: `provider_installation { ${NETWORK_MIRROR} }\nhost "my_registry" {\n  services = {}\n}\n`,
     client: 'complains',
     line: 2,

@@ -20,12 +20,12 @@ const run = promisify(execFile)
 const clients = findClients()
 requires('terraform', clients.length > 0)
 
-let folder: string
+let directory: string
 let context: CheckContext
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-client-file-'))
-  const config = await loadConfig({ set: [], cwd: folder, env: {} })
+  directory = await mkdtemp(join(tmpdir(), 'test-client-file-'))
+  const config = await loadConfig({ set: [], cwd: directory, env: {} })
   const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })
   context = {
     ...{
@@ -41,31 +41,31 @@ beforeAll(async () => {
     now: () => new Date(),
   }
 })
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
 async function write(name: string, text: string | Buffer): Promise<string> {
-  const file = join(folder, name)
+  const file = join(directory, name)
   await writeFile(file, text, { mode: 0o600 })
   return file
 }
 
-/** What the doctor says of the file itself, not of the mirror that it names. */
+/** Doctor's findings about the file itself, without those about the mirror that it names. */
 async function examine(file: string, env: NodeJS.ProcessEnv = {}) {
-  const read = await readClientFile(file, folder, { ...context, env })
+  const read = await readClientFile(file, directory, { ...context, env })
   const findings = await checkClientFile(read, AbortSignal.timeout(30_000))
-  const about = findings.filter(({ check }) => check === 'client file')
-  const problems = about.filter(({ verdict }) => verdict === 'problem').map(({ text }) => text)
-  const lines = about.map(({ verdict, text, remedy }) => `${verdict} ${text}. ${remedy}`)
+  const fileFindings = findings.filter(({ check }) => check === 'client file')
+  const problems = fileFindings.filter(({ verdict }) => verdict === 'problem').map(({ text }) => text)
+  const lines = fileFindings.map(({ verdict, text, remedy }) => `${verdict} ${text}. ${remedy}`)
   return { problems, lines, complaints: lines.filter((line) => !line.startsWith('ok')) }
 }
 
-/** What a real client says of such a file when it starts, and the line, where it names one. */
+/** How a real client treats the file at startup, and the line of the error if it reports one. */
 async function readWith(program: string, text: string): Promise<{ verdict: string; line: number | undefined }> {
   const file = await write(`${program.replaceAll('/', '-')}.rc`, text)
-  const env = { TF_CLI_CONFIG_FILE: file, CHECKPOINT_DISABLE: '1', HOME: folder }
+  const env = { TF_CLI_CONFIG_FILE: file, CHECKPOINT_DISABLE: '1', HOME: directory }
   const { stderr } = await run(program, ['version', '-no-color'], { env, timeout: 60_000 })
-  const [refusal, line] = /Error parsing .*?: (?:At (\d+):)?/.exec(stderr.replaceAll(/\n│?/g, ' ')) ?? []
-  const verdict = refusal !== undefined ? 'ignores' : stderr.includes('Error') ? 'complains' : 'accepts'
+  const [parseError, line] = /Error parsing .*?: (?:At (\d+):)?/.exec(stderr.replaceAll(/\n│?/g, ' ')) ?? []
+  const verdict = parseError !== undefined ? 'ignores' : stderr.includes('Error') ? 'complains' : 'accepts'
   return { verdict, line: line === undefined ? undefined : Number(line) }
 }
 
@@ -79,22 +79,28 @@ function findFault(read: () => unknown): FileFault | undefined {
   }
 }
 
-describe('a client configuration', () => {
-  test.each(CLIENT_FILES)('$name: the doctor says what clients make of it', async ({ text, client, line }) => {
-    const file = await write('terraformrc', text)
-    const { problems } = await examine(file)
-    if (client === 'accepts') expect(problems).toEqual([])
-    else expect(problems.join('\n')).toContain(`${file}:${line}: `)
-  })
+describe('CLI configuration syntax', () => {
+  test.each(CLIENT_FILES)(
+    'doctor predicts whether clients accept a CLI configuration $name',
+    async ({ text, client, line }) => {
+      const file = await write('terraformrc', text)
+      const { problems } = await examine(file)
+      if (client === 'accepts') expect(problems).toEqual([])
+      else expect(problems.join('\n')).toContain(`${file}:${line}: `)
+    },
+  )
 
-  describe.each(clients)('as $name reads it', ({ program, product }) => {
-    test.each(CLIENT_FILES)('$name: $client', async ({ text, client, line }) => {
-      const read = await readWith(program, text)
-      expect(read.verdict).toBe(client === 'stops' ? 'accepts' : client)
-      if (read.line !== undefined) expect(read.line).toBe(line)
-    })
+  describe.each(clients)('the real $name', ({ program, product }) => {
+    test.each(CLIENT_FILES)(
+      'treats a CLI configuration $name as expected ($client)',
+      async ({ text, client, line }) => {
+        const read = await readWith(program, text)
+        expect(read.verdict).toBe(client === 'stops' ? 'accepts' : client)
+        if (read.line !== undefined) expect(read.line).toBe(line)
+      },
+    )
 
-    test('where it is damaged: the doctor stops at the same line', async () => {
+    test("fails on the same line as doctor's parser when a CLI configuration is randomly corrupted", async () => {
       const damage = fc.record({
         at: fc.double({ min: 0, max: 1, noNaN: true }),
         removed: fc.nat(3),
@@ -133,7 +139,7 @@ describe('a client configuration', () => {
   })
 })
 
-test('what only OpenTofu knows is a fault in the file of Terraform alone', async () => {
+test('doctor reports oci_mirror as unknown in a terraformrc, but accepts it in a tofurc', async () => {
   const text = 'provider_installation {\n  oci_mirror { repository_template = "oci.example/providers" }\n}\n'
   const [terraform, tofu] = await Promise.all(
     ['terraformrc', 'tofurc'].map(async (name) => examine(await write(name, text))),
@@ -142,18 +148,18 @@ test('what only OpenTofu knows is a fault in the file of Terraform alone', async
   expect(tofu?.problems.join('\n')).not.toContain('oci_mirror')
 })
 
-describe('patterns that scripts write', () => {
+describe("doctor's check of include and exclude patterns", () => {
   const installation = (include: readonly string[], exclude?: readonly string[]) => {
     const direct = exclude === undefined ? '' : `direct { exclude = ${JSON.stringify(exclude)} }`
     const mirror = `network_mirror { url = "https://localhost:9/providers/" include = ${JSON.stringify(include)} }`
     return `provider_installation {\n${mirror}\n${direct}\n}\n`
   }
 
-  test('for every provider need no direct', async () => {
+  test('requires no direct block if the network mirror includes every provider', async () => {
     expect((await examine(await write('terraformrc', installation(['*/*/*'])))).complaints).toEqual([])
   })
 
-  test('for hundreds of providers: the doctor names those that direct does not exclude', async () => {
+  test('finds the one provider among hundreds that the direct block does not exclude', async () => {
     const all = Array.from({ length: 400 }, (_, index) => `registry.terraform.io/team${index % 40}/provider${index}`)
     const same = await examine(await write('terraformrc', installation(all, all)))
     expect(same.complaints).toEqual([])
@@ -169,14 +175,14 @@ describeVectors('client configurations of public projects', () => {
     results: { file: string; messages: string[] }[]
   }
 
-  test.each(results)('$file: as many faults as Terraform reports', ({ file, messages }) => {
+  test.each(results)('doctor finds as many errors in $file as Terraform reports', ({ file, messages }) => {
     const { faults } = readClientSettings(readVector(`cli-config/${file}`), 'terraform')
     const reported = messages.filter((message) => message.startsWith('Invalid provider_installation'))
     expect(faults.map(({ message }) => message)).toHaveLength(reported.length)
   })
 })
 
-describe('folders that a client configuration names', () => {
+describe("doctor's check of the directories in a CLI configuration", () => {
   const mirror = 'provider_installation { network_mirror { url = "https://localhost:9/providers/" } }'
   const withMirror = (path: string) => `provider_installation {\n  filesystem_mirror {\n    path = "${path}"\n  }\n}\n`
 
@@ -189,40 +195,40 @@ describe('folders that a client configuration names', () => {
     ['is a file', 'terraformrc', /^problem .*:1: the plugin cache .* is not a directory/m],
     ['is written with ~', '~', /^warning .*:1: the plugin cache ~.*only shells expand it.*Write \$HOME/m],
     ['is relative', 'cache', /^warning .*:1: the plugin cache cache is relative to the directory/m],
-  ])('a plugin cache that %s', async (_, name, expected) => {
-    const path = ['~', 'cache'].includes(name) ? name : join(folder, name)
+  ])('reports a plugin cache that %s', async (_, name, expected) => {
+    const path = ['~', 'cache'].includes(name) ? name : join(directory, name)
     const file = await write('terraformrc', `plugin_cache_dir = "${path}"\n${mirror}`)
     expect((await examine(file)).lines.join('\n')).toMatch(expected)
   })
 
-  test('a plugin cache that is there, by way of a variable: nothing to say', async () => {
+  test('accepts an existing plugin cache whose path is an environment variable', async () => {
     const file = await write('terraformrc', `plugin_cache_dir = "$CACHES"\n${mirror}`)
-    expect((await examine(file, { CACHES: folder })).complaints).toEqual([])
+    expect((await examine(file, { CACHES: directory })).complaints).toEqual([])
   })
 
   test.each([
     ['is missing', 'none', /^problem .*:3: the filesystem_mirror .*\/none does not exist, so clients fail/m],
     ['is written with a variable', '$HOME/providers', /^problem .*:3: .* is used literally.*Write the absolute path/m],
     ['has no providers', '', /^warning .*:3: .* has no HOST\/NAMESPACE\/TYPE directories/m],
-  ])('a filesystem mirror that %s', async (_, name, expected) => {
-    const file = await write('terraformrc', withMirror(name.startsWith('$') ? name : join(folder, name)))
+  ])('reports a filesystem mirror that %s', async (_, name, expected) => {
+    const file = await write('terraformrc', withMirror(name.startsWith('$') ? name : join(directory, name)))
     expect((await examine(file)).lines.join('\n')).toMatch(expected)
   })
 
-  test('a filesystem mirror with a provider: nothing to say of the folder', async () => {
-    const providers = join(folder, 'providers')
+  test('accepts a filesystem mirror that contains a provider', async () => {
+    const providers = join(directory, 'providers')
     await mkdir(join(providers, 'registry.terraform.io', 'acme', 'widget'), { recursive: true })
     const file = await write('terraformrc', withMirror(providers))
     expect((await examine(file)).lines.join('\n')).not.toContain(providers)
   })
 })
 
-describe('a client configuration that is no such file is named as what it is', () => {
+describe("doctor's check of the file type", () => {
   test.each([
     ['UTF-16', Buffer.from('\ufeffprovider_installation {}', 'utf16le'), /UTF-16; save it as UTF-8/],
     ['a web page', Buffer.from('<!DOCTYPE html><html></html>'), /web page \(HTML\)/],
     ['an archive', Buffer.from([0x50, 0x4b, 3, 4, 0, 0]), /zip archive/],
-  ])('%s', async (_, content, expected) => {
+  ])('reports a CLI configuration that is actually %s', async (_, content, expected) => {
     const { problems } = await examine(await write('terraformrc', content))
     expect(problems.join('\n')).toMatch(expected)
   })

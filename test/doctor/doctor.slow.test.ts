@@ -32,14 +32,14 @@ beforeEach(() => origin.reset())
 afterAll(() => origin[Symbol.asyncDispose]())
 
 /** Examines a mirror that does not run, with this configuration. */
-async function examineWith(more: More, prepare?: (folder: string) => Promise<unknown>): Promise<Findings> {
-  await using patient = await createPatient(origin, more)
-  await prepare?.(patient.folder)
-  return await patient.examine()
+async function examineWith(more: More, prepare?: (directory: string) => Promise<unknown>): Promise<Findings> {
+  await using fixture = await createPatient(origin, more)
+  await prepare?.(fixture.folder)
+  return await fixture.examine()
 }
 
-describe('a healthy mirror', () => {
-  test('and does not run yet has no complaint', async () => {
+describe('doctor on a healthy mirror', () => {
+  test("finds no problems before the mirror's first start", async () => {
     const findings = await examineWith({})
     expect(findings.complaints).toEqual([])
     expect(findings.about('ok origin')).toMatch(/signed by key [0-9A-F]{16}/i)
@@ -47,7 +47,7 @@ describe('a healthy mirror', () => {
     expect(findings.about('ok lock')).toContain('is not running')
   })
 
-  describe('and runs', () => {
+  describe('doctor on a running mirror', () => {
     let mirror: TestMirror
     let env: Record<string, string>
     let port: number
@@ -79,12 +79,12 @@ describe('a healthy mirror', () => {
       return file
     }
 
-    test('has no complaint, nor has the client configuration that is printed for it', async () => {
+    test('finds no problems with the mirror or its generated CLI configuration', async () => {
       const baseUrl = `https://localhost:${port}/`
       const made = { client: 'terraform', door: 'both', direct: false, baseUrl, origins: [HOST] } as const
       const findings = await examineRunning(await writeClient(formatClientConfiguration(made)))
       expect(findings.complaints).toEqual([])
-      const wells = [
+      const first = [
         'configuration',
         'secret files',
         'data folder',
@@ -101,10 +101,10 @@ describe('a healthy mirror', () => {
         'base URL: archives',
       ]
       const last = ['base URL: documents', 'base URL: service discovery', 'client file']
-      for (const name of [...wells, ...more, ...last]) expect(findings.about(`ok ${name}`), name).not.toBe('')
+      for (const name of [...first, ...more, ...last]) expect(findings.about(`ok ${name}`), name).not.toBe('')
     })
 
-    test('is the same for the command, whose exit code is 0', async () => {
+    test('exits with 0 and prints "no problems found"', async () => {
       const file = join(mirror.folder, 'config.yaml')
       const run = await runCommand(['doctor', '--config', file, '--offline', '--json'], env)
       expect([run.code, JSON.parse(run.stdout).well]).toEqual([0, true])
@@ -113,32 +113,35 @@ describe('a healthy mirror', () => {
       expect(text.stdout).toMatch(/no problems found\n$/)
     })
 
-    test.runIf(runsAsRoot())('is not called broken by a user who may not see its files', async () => {
-      await chmod(mirror.folder, 0o755)
-      const args = ['doctor', '--config', join(mirror.folder, 'config.yaml'), '--offline', '--json']
-      const [program, ...rest] = PROGRAM
-      const options = { env: PROCESS_ENV, uid: 65_534, gid: 65_534, cwd: '/' }
-      const { stdout } = await promisify(execFile)(program, [...rest, ...args], options).catch((error) => error)
-      const findings = new Findings(JSON.parse(stdout).findings)
-      expect(findings.about('problem')).toBe('')
-      expect(findings.about('ok listener')).toContain('a mirror responds')
-      for (const name of ['folders', 'lock', 'admin API', 'certificate', 'served certificate']) {
-        expect(findings.about(`skipped ${name}:`), name).toMatch(/cannot access \/.*; run as root/)
-      }
-    })
+    test.runIf(runsAsRoot())(
+      "skips checks, instead of failing them, for a user who cannot read the mirror's files",
+      async () => {
+        await chmod(mirror.folder, 0o755)
+        const args = ['doctor', '--config', join(mirror.folder, 'config.yaml'), '--offline', '--json']
+        const [program, ...rest] = PROGRAM
+        const options = { env: PROCESS_ENV, uid: 65_534, gid: 65_534, cwd: '/' }
+        const { stdout } = await promisify(execFile)(program, [...rest, ...args], options).catch((error) => error)
+        const findings = new Findings(JSON.parse(stdout).findings)
+        expect(findings.about('problem')).toBe('')
+        expect(findings.about('ok listener')).toContain('a mirror responds')
+        for (const name of ['folders', 'lock', 'admin API', 'certificate', 'served certificate']) {
+          expect(findings.about(`skipped ${name}:`), name).toMatch(/cannot access \/.*; run as root/)
+        }
+      },
+    )
 
-    test('but whose authority the client does not trust: how to trust it', async () => {
+    test("explains how to trust the mirror's private CA if the client does not", async () => {
       const findings = await examineRunning(undefined, { env: {} })
       expect(findings.about('warning base URL: certificate')).toMatch(/private CA .* is not trusted .*SSL_CERT_FILE=/)
     })
 
-    test('but SSL_CERT_FILE names nothing: said so', async () => {
+    test('reports that SSL_CERT_FILE names a missing file', async () => {
       const findings = await examineRunning(undefined, { env: { SSL_CERT_FILE: '/nowhere/ca.pem' } })
       expect(findings.about('problem base URL: certificate')).toContain('/nowhere/ca.pem, which cannot be read')
     })
 
-    test('but shows another certificate than its file has: said so', async () => {
-      // Not its own file: the mirror would make a new one as soon as it notices.
+    test('reports that the served certificate differs from the configured file', async () => {
+      // Use another file, because the mirror would regenerate its own as soon as it noticed the change.
       const [certFile = '', keyFile = ''] = ['other.pem', 'other.key'].map((name) => join(mirror.folder, name))
       const { cert, key } = await (await createTestAuthority()).issue(['localhost', '127.0.0.1', '::1'])
       await writeFile(certFile, cert)
@@ -150,17 +153,17 @@ describe('a healthy mirror', () => {
       )
     })
 
-    test('but whose admin API does not accept the token of its file', async () => {
+    test('reports that the admin API rejects the token in the admin-token file', async () => {
       const file = join(mirror.dataDir, 'state', 'admin-token')
-      const kept = await readFile(file, 'utf8')
+      const original = await readFile(file, 'utf8')
       await writeFile(file, 'another-token')
       const findings = await examineRunning()
-      await writeFile(file, kept)
+      await writeFile(file, original)
       expect(findings.about('problem admin API')).toMatch(/does not accept the token of .*admin-token.*restart it/)
       expect(findings.lines.join()).not.toContain('another-token')
     })
 
-    test('but whose port was changed in the configuration since: does not answer there', async () => {
+    test('advises a restart if the configured port has changed since the start', async () => {
       const findings = await examineRunning(undefined, { set: [`listen.port=${await freePort()}`] })
       expect(findings.about('problem listener')).toMatch(
         /the mirror is running, but .*ECONNREFUSED.*restart the mirror/,
@@ -174,17 +177,17 @@ describe('a healthy mirror', () => {
         /terraformrc:3: clients reject a network mirror at http:.*https URL/,
       ],
       [
-        'no slash at the end',
+        'a URL without a trailing slash',
         'provider_installation {\n  network_mirror {\n    url = "https://localhost:PORT/providers"\n  }\n}',
         /:3: the url does not end with a slash, so clients drop "providers".*Write https:\/\/localhost:\d+\/providers\/$/m,
       ],
       [
-        'the mirror itself, not the network mirror',
+        'a URL that lacks providers/',
         'provider_installation {\n  network_mirror {\n    url = "https://localhost:PORT/"\n  }\n}',
         /:3: the url ends with \/, and the network mirror is below providers\//,
       ],
       [
-        'a bare direct',
+        'a direct block without exclude',
         'provider_installation {\n  network_mirror {\n    url = "https://localhost:PORT/providers/"\n  }\n  direct {}\n}',
         /:5: direct does not exclude registry\.example\.test.*exclude = \["registry\.example\.test\/\*\/\*"\]/,
       ],
@@ -199,7 +202,7 @@ describe('a healthy mirror', () => {
         /:2: network_mirror is limited to hashicorp\/\*.*find no other provider/,
       ],
       [
-        'a filesystem mirror before it',
+        'a filesystem mirror before the network mirror',
         'provider_installation {\n  filesystem_mirror {\n    path = "/usr/share/terraform"\n  }\n  network_mirror {\n    url = "https://localhost:PORT/providers/"\n  }\n}',
         /:2: filesystem_mirror comes first.*include list/,
       ],
@@ -229,17 +232,17 @@ describe('a healthy mirror', () => {
         /:1: the credentials of localhost are not sent to localhost:\d+: the label lacks the port/,
       ],
       [
-        'no syntax',
+        'a syntax error',
         'provider_installation {\n',
         /:2: expected a closing brace for the block of line 1, found the end of the file.*ignore the whole file/,
       ],
-      ['nothing about a mirror', 'disable_checkpoint = true\n', /does not point to a mirror.*client-config/],
+      ['no mirror', 'disable_checkpoint = true\n', /does not point to a mirror.*client-config/],
       [
-        'another mirror',
+        'an unreachable mirror',
         'provider_installation {\n  network_mirror {\n    url = "https://localhost:9/providers/"\n  }\n}',
         /client file: localhost:9: nothing listens at localhost port 9/,
       ],
-    ])('a client configuration with %s', async (_, text, expected) => {
+    ])('reports a CLI configuration with %s', async (_, text, expected) => {
       const file = await writeClient(text.replaceAll('PORT', String(port)))
       const findings = await examineRunning(file, { isOffline: true })
       expect(findings.complaints.join('\n')).toMatch(expected)
@@ -248,64 +251,64 @@ describe('a healthy mirror', () => {
   })
 })
 
-describe('files and folders', () => {
-  test('a configuration with a name after $, as shells have it', async () => {
+describe("doctor's checks of files, directories and ports", () => {
+  test('warn that a shell-style $NAME in the configuration is not expanded', async () => {
     const findings = await examineWith({ hosts: { 'files.example': { token: '$TOKEN' } } })
     expect(findings.about('warning configuration')).toMatch(/hosts\["files\.example"\]\.token: \$NAME is not expanded/)
   })
 
-  test('a wrong configuration: all that is wrong, with its line', async () => {
-    await using patient = await createPatient(origin)
-    await patient.write('config.yaml', 'listen:\n  port: 99999\ndataDirectory: x\n')
-    const findings = await patient.examine()
+  test('list every error in an invalid configuration, with its line', async () => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('config.yaml', 'listen:\n  port: 99999\ndataDirectory: x\n')
+    const findings = await fixture.examine()
     expect(findings.about('problem configuration')).toMatch(
       /config\.yaml:2:3: listen\.port.*\n.*config\.yaml:3:1.*dataDir/,
     )
     expect(findings.lines).toHaveLength(2)
   })
 
-  test('a data folder that is a file', async () => {
-    const findings = await examineWith({}, (folder) => writeFile(join(folder, 'data'), ''))
+  test('report a data directory that is a file', async () => {
+    const findings = await examineWith({}, (directory) => writeFile(join(directory, 'data'), ''))
     expect(findings.about('problem data folder')).toMatch(/data is not a directory.*choose another dataDir/)
   })
 
-  test('a data folder of a newer version', async () => {
-    await using patient = await createPatient(origin)
-    await patient.write('data/format', '2\n')
-    expect((await patient.examine()).about('problem data folder')).toMatch(
+  test('report a data directory with a newer format', async () => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('data/format', '2\n')
+    expect((await fixture.examine()).about('problem data folder')).toMatch(
       /format 2, and this version reads format 1.*Use the version/,
     )
   })
 
-  test('a token that everybody can read', async () => {
-    await using patient = await createPatient(origin)
-    await patient.write('data/state/admin-token', 'secret-token', 0o644)
-    const findings = await patient.examine()
+  test('report a world-readable admin token', async () => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('data/state/admin-token', 'secret-token', 0o644)
+    const findings = await fixture.examine()
     expect(findings.about('problem state folder')).toMatch(
       /admin-token can be read by other users \(mode 0644\).*chmod 0600/,
     )
     expect(findings.lines.join()).not.toContain('secret-token')
   })
 
-  test('a secret in a file that everybody can read', async () => {
+  test('warn about a world-readable secret file', async () => {
     const token = `\${file:./token}`
     const origins = { [HOST]: { address: origin.address, caFile: './origin-ca.pem', token } }
-    await using patient = await createPatient(origin)
-    await patient.write('config.yaml', stringify({ listen: { port: 0 }, admin: 'off', origins }))
-    await patient.write('token', 'the-token', 0o644)
-    expect((await patient.examine()).about('warning secret files')).toMatch(
+    await using fixture = await createPatient(origin)
+    await fixture.write('config.yaml', stringify({ listen: { port: 0 }, admin: 'off', origins }))
+    await fixture.write('token', 'the-token', 0o644)
+    expect((await fixture.examine()).about('warning secret files')).toMatch(
       /token contains a secret.*mode 0644.*chmod 0640/,
     )
   })
 
-  test('more free space wanted than the disk has', async () => {
+  test('report an archives.minFree that exceeds the size of the disk', async () => {
     const findings = await examineWith({ archives: { minFree: '900TB' } })
     expect(findings.about('problem space')).toMatch(
       /minFree \(900 TB\) is more than the whole disk.*Lower archives\.minFree/,
     )
   })
 
-  test('a port that another process has', async () => {
+  test('report a port that another process is using', async () => {
     const other = createServer().listen(0, '127.0.0.1')
     await once(other, 'listening')
     const { port } = other.address() as AddressInfo
@@ -314,12 +317,12 @@ describe('files and folders', () => {
     expect(findings.about('problem listener')).toMatch(/another process listens there.*set listen\.port/)
   })
 
-  test('an address that this machine does not have', async () => {
+  test('report a listen address that this machine does not have', async () => {
     const findings = await examineWith({ listen: { host: '192.0.2.1', port: await freePort() } })
     expect(findings.about('problem listener')).toMatch(/no such address.*Set listen\.host/)
   })
 
-  test('an admin socket in a folder that others can write', async () => {
+  test('report an admin socket in a directory that other users can write to', async () => {
     const findings = await examineWith({ admin: { listen: { socket: '/tmp/terramirror.sock' } } })
     expect(findings.about('problem admin API')).toMatch(/other users can write to \/tmp.*Use a subdirectory/)
   })
@@ -335,33 +338,33 @@ describe('files and folders', () => {
       { hostname: hostname(), pid: 4_000_001 },
       /warning lock: left by process 4000001.*Nothing to do/,
     ],
-  ])('a lock %s', async (_, holder, expected) => {
-    await using patient = await createPatient(origin)
-    await patient.write('data/lock', JSON.stringify({ ...holder, since: '2026-01-01T00:00:00Z', token: 'x' }))
-    expect((await patient.examine()).lines.join('\n')).toMatch(expected)
+  ])('report the data directory lock %s', async (_, holder, expected) => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('data/lock', JSON.stringify({ ...holder, since: '2026-01-01T00:00:00Z', token: 'x' }))
+    expect((await fixture.examine()).lines.join('\n')).toMatch(expected)
   })
 })
 
-describe('origins', () => {
+describe("doctor's origin checks", () => {
   const at = (settings: Record<string, unknown>, host = HOST): More => ({
     origins: { [host]: { address: origin.address, caFile: './origin-ca.pem', ...settings } },
     defaultOrigin: host,
   })
 
-  test('a clock that is an hour ahead', async () => {
-    await using patient = await createPatient(origin)
-    const findings = await patient.examine({ now: () => new Date(Date.now() + 3_600_000) })
+  test('report a clock that is an hour ahead of the origins', async () => {
+    await using fixture = await createPatient(origin)
+    const findings = await fixture.examine({ now: () => new Date(Date.now() + 3_600_000) })
     expect(findings.about('problem clock')).toMatch(/36\d\d s ahead of the origins.*Set the clock \(NTP\)/)
   })
 
-  test('a clock that is behind what the mirror wrote, where no origin is asked', async () => {
-    await using patient = await createPatient(origin)
-    await patient.write('data/format', '1\n')
-    const findings = await patient.examine({ isOffline: true, now: () => new Date(Date.now() - 3_600_000) })
+  test("report a clock that is behind the mirror's file times when offline", async () => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('data/format', '1\n')
+    const findings = await fixture.examine({ isOffline: true, now: () => new Date(Date.now() - 3_600_000) })
     expect(findings.about('problem clock')).toMatch(/format was written at .*Set the clock \(NTP\)/)
   })
 
-  test('a name that cannot be resolved', async () => {
+  test('report an origin whose name cannot be resolved', async () => {
     const findings = await examineWith({
       origins: { 'registry.nowhere.invalid': {} },
       defaultOrigin: 'registry.nowhere.invalid',
@@ -371,90 +374,90 @@ describe('origins', () => {
     )
   })
 
-  test('an address at which nothing listens', async () => {
+  test('report an origin that refuses connections', async () => {
     const findings = await examineWith(at({ address: `127.0.0.1:${await freePort()}` }))
     expect(findings.about('problem origin')).toMatch(
       /does not accept a connection: ECONNREFUSED.*address, and that the registry runs/,
     )
   })
 
-  test('a name that leads to a private address', async () => {
+  test('report an origin whose name resolves to a private address', async () => {
     const findings = await examineWith({ origins: { 'localhost:8443': {} }, defaultOrigin: 'localhost:8443' })
     expect(findings.about('problem origin')).toMatch(
       /refuses to connect: .*not a public address.*allowPrivateAddresses/,
     )
   })
 
-  test('a certificate of an unknown authority, as inspecting proxies create them', async () => {
-    await using patient = await createPatient(origin)
+  test('report a certificate from an unknown CA, and mention TLS-inspecting proxies', async () => {
+    await using fixture = await createPatient(origin)
     const other = await createTestAuthority()
-    await patient.write('origin-ca.pem', other.caPem)
-    const findings = await patient.examine()
+    await fixture.write('origin-ca.pem', other.caPem)
+    const findings = await fixture.examine()
     expect(findings.about('problem origin')).toMatch(
       /issued by CN=Test authority.*this machine does not trust.*TLS-inspecting proxy.*upstream\.caFile/,
     )
   })
 
-  test('a file of its authority that cannot be read', async () => {
+  test("report an origin's caFile that cannot be read", async () => {
     const findings = await examineWith(at({ caFile: './none.pem' }))
     expect(findings.about('problem origin')).toMatch(/none\.pem cannot be read \(ENOENT\).*caFile/)
   })
 
-  test('a certificate for another name', async () => {
+  test('report an origin whose certificate is for another name', async () => {
     const findings = await examineWith(at({}, 'elsewhere.example.test'))
     expect(findings.about('problem origin')).toMatch(/its certificate is for other names.*right host/)
   })
 
-  test('a wrong token', async () => {
+  test('report that the origin rejects the token, without printing the token', async () => {
     await using guarded = await startOrigin({ hosts: [HOST], tokens: { [HOST]: 'right' } })
     await guarded.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using patient = await createPatient(guarded, {
+    await using fixture = await createPatient(guarded, {
       origins: { [HOST]: { address: guarded.address, caFile: './origin-ca.pem', token: 'wrong-secret' } },
     })
-    const findings = await patient.examine()
+    const findings = await fixture.examine()
     expect(findings.about('problem origin')).toMatch(
       /status 401.*Set the right token at origins\["registry\.example\.test"\]\.token/,
     )
     expect(findings.lines.join()).not.toContain('wrong-secret')
   })
 
-  test('a sign-in page in place of discovery', async () => {
+  test('report an origin that returns a sign-in page for service discovery', async () => {
     origin.fault({ kind: 'discovery' }, { status: 200, body: '<html>', contentType: 'text/html' })
     const findings = await examineWith({})
     expect(findings.about('problem origin')).toMatch(/media type is text\/html.*sign-in page or a web filter/)
   })
 
-  test('a host that is no registry', async () => {
+  test('report a host that is not a registry', async () => {
     origin.fault({ kind: 'discovery' }, { status: 404 })
     expect((await examineWith({})).about('problem origin')).toMatch(
       /offers no Terraform services.*Check that registry\.example\.test is the host/,
     )
   })
 
-  test('a signature by a key that is not listed', async () => {
+  test('report a release signed by a key that the registry does not list', async () => {
     await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
-    await using patient = await createPatient(origin)
-    const findings = await patient.examine({ providers: [`${HOST}/acme/forged`] })
+    await using fixture = await createPatient(origin)
+    const findings = await fixture.examine({ providers: [`${HOST}/acme/forged`] })
     expect(findings.about('ok origin registry.example.test: versions')).toContain('1.0.0')
     expect(findings.about(`problem origin ${HOST}: download and signature`)).toMatch(/signature.*tell the publisher/i)
   })
 
-  test('no signature where one is required', async () => {
+  test('report an unsigned release if signatures are required', async () => {
     await origin.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
-    await using patient = await createPatient(origin)
-    const findings = await patient.examine({ providers: [`${HOST}/acme/unsigned`] })
+    await using fixture = await createPatient(origin)
+    const findings = await fixture.examine({ providers: [`${HOST}/acme/unsigned`] })
     expect(findings.about('problem origin')).toMatch(/signatures: whenListed/)
   })
 
-  test('an origin that never answers does not delay the others', async () => {
+  test('still succeed for the other origins when one origin hangs', async () => {
     await using silent = await startOrigin({ hosts: ['silent.example.test'] })
     silent.fault({}, { hang: true })
     const silentCa = { address: silent.address, caFile: './silent-ca.pem' }
-    await using patient = await createPatient(origin, {
+    await using fixture = await createPatient(origin, {
       origins: { [HOST]: { address: origin.address, caFile: './origin-ca.pem' }, 'silent.example.test': silentCa },
     })
-    await patient.write('silent-ca.pem', silent.caPem)
-    const findings = await patient.examine({ limitMs: 12_000 })
+    await fixture.write('silent-ca.pem', silent.caPem)
+    const findings = await fixture.examine({ timeoutMs: 12_000 })
     expect(findings.about(`ok origin ${HOST}: download and signature`)).not.toBe('')
     expect(findings.about('problem origin silent.example.test')).not.toBe('')
     expect(findings.about(`problem origin ${HOST}`)).toBe('')
@@ -463,7 +466,7 @@ describe('origins', () => {
   test.each([
     [407, /the proxy .* requires different credentials \(407\).*upstream\.proxy/],
     [403, /the proxy .* refuses a connection to registry\.example\.test \(403\).*on the proxy/],
-  ])('a proxy that answers CONNECT with %d', async (status, expected) => {
+  ])('report a proxy that responds to CONNECT with %d', async (status, expected) => {
     await using proxy = await startProxy(origin.port)
     proxy.status = status
     const upstream = { proxy: `http://user:proxy-secret@127.0.0.1:${proxy.port}` }
@@ -472,7 +475,7 @@ describe('origins', () => {
     expect(findings.lines.join()).not.toContain('proxy-secret')
   })
 
-  test('a proxy that lets everything through: no complaint', async () => {
+  test('pass through a proxy that allows all connections', async () => {
     await using proxy = await startProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
@@ -480,7 +483,7 @@ describe('origins', () => {
     expect(findings.about('ok origin')).toContain('through the proxy 127.0.0.1')
   })
 
-  test('a proxy that does not run', async () => {
+  test('report a proxy that is not running', async () => {
     const upstream = { proxy: `http://127.0.0.1:${await freePort()}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
     expect(findings.about('problem proxy')).toMatch(
@@ -489,7 +492,7 @@ describe('origins', () => {
     expect(findings.about('problem origin')).toContain('not reached through the proxy')
   })
 
-  test('a sealed mirror has its origins and its proxy left alone', async () => {
+  test('contact neither origins nor the proxy of a sealed mirror', async () => {
     await using proxy = await startProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ mode: 'sealed', upstream })
@@ -498,25 +501,25 @@ describe('origins', () => {
     expect([origin.connections, proxy.asked]).toEqual([0, []])
   })
 
-  test('--offline asks no origin', async () => {
-    await using patient = await createPatient(origin)
-    const findings = await patient.examine({ isOffline: true })
+  test('contact no origin with --offline', async () => {
+    await using fixture = await createPatient(origin)
+    const findings = await fixture.examine({ isOffline: true })
     expect(findings.complaints).toEqual([])
     expect(origin.connections).toBe(0)
   })
 })
 
-test('things that are broken at once are all named', async () => {
+test('doctor reports all problems in one run', async () => {
   origin.fault({ kind: 'discovery' }, { status: 404 })
-  await using patient = await createPatient(origin, {
+  await using fixture = await createPatient(origin, {
     listen: { port: await freePort(), tls: { certFile: './none.pem', keyFile: './none.key' } },
     archives: { minFree: '900TB' },
     publicUrl: 'https://localhost:9/',
   })
-  await patient.write('data/format', '7')
-  await patient.write('data/state/admin-token', 'x', 0o666)
-  const clientFile = await patient.write('tofurc', 'plugin_cache_dir = "/nowhere"\n')
-  const findings = await patient.examine({ clientFile, now: () => new Date(Date.now() - 3_600_000) })
+  await fixture.write('data/format', '7')
+  await fixture.write('data/state/admin-token', 'x', 0o666)
+  const clientFile = await fixture.write('tofurc', 'plugin_cache_dir = "/nowhere"\n')
+  const findings = await fixture.examine({ clientFile, now: () => new Date(Date.now() - 3_600_000) })
   const broken = [
     'data folder',
     'state folder',
@@ -530,11 +533,11 @@ test('things that are broken at once are all named', async () => {
   for (const name of broken) expect(findings.about(`problem ${name}`), name).not.toBe('')
 })
 
-describe('the command', () => {
-  test('ends with 1 where something is wrong, and says in one line what, and what to do', async () => {
-    await using patient = await createPatient(origin)
-    await patient.write('data/format', '7')
-    const run = await runCommand(['doctor', '--config', join(patient.folder, 'config.yaml'), '--offline'])
+describe('the doctor command', () => {
+  test('exits with 1 on a problem, and prints the problem and its remedy on one line', async () => {
+    await using fixture = await createPatient(origin)
+    await fixture.write('data/format', '7')
+    const run = await runCommand(['doctor', '--config', join(fixture.folder, 'config.yaml'), '--offline'])
     expect(run.code).toBe(1)
     expect(run.stdout).toMatch(/^WRONG {4}data folder: .*format 7.*Use the version/m)
     expect(run.stdout).toMatch(/1 wrong, 0 warnings\n$/)
@@ -546,8 +549,8 @@ describe('the command', () => {
     ['--base-url', 'https://mirror.example.test/providers/'],
     ['--provider', 'hashicorp'],
     ['--no-such-option'],
-  ])('ends with 2 for %s %s', async (...words) => {
-    const run = await runCommand(['doctor', ...words])
+  ])('exits with 2 for the invalid arguments %s %s', async (...args) => {
+    const run = await runCommand(['doctor', ...args])
     expect(run.code).toBe(2)
     expect(run.stderr).not.toContain('hunter2')
   })

@@ -47,7 +47,7 @@ async function doctor(env: Record<string, string | undefined>, ...args: string[]
   return new Findings(findings)
 }
 
-test('without a server, doctor names the mirror, the CA, the credentials and the caller', async () => {
+test('on a client machine, doctor reports the mirror, the CA, the credentials and the caller', async () => {
   await mkdir(join(laptop, 'data'))
   expect((await doctor(working, '--provider', `${HOST}/acme/widget`)).lines.slice(1)).toEqual([
     `ok mirror: exec would use ${mirror.url} (from TERRAMIRROR_URL), which responds`,
@@ -58,7 +58,7 @@ test('without a server, doctor names the mirror, the CA, the credentials and the
   ])
 })
 
-test('it takes the flags of exec, which come before the variables', async () => {
+test('doctor accepts the flags of exec, which override the environment variables', async () => {
   const [file, { fingerprint256 }] = [join(laptop, 'token'), new X509Certificate(mirror.caPem)]
   await writeFile(file, TOKEN)
   const env = { TERRAMIRROR_URL: 'https://localhost:1/', TERRAMIRROR_TOKEN: 'wrong' }
@@ -66,7 +66,7 @@ test('it takes the flags of exec, which come before the variables', async () => 
   expect(findings.about('ok')).toMatch(/from --mirror.*\n.*the given fingerprint\n.*comes from .*\/token\n.*token red/)
 })
 
-test('whatever stops exec is a problem that names its cause, and no secret', async () => {
+test('doctor reports the cause of each failure that would stop exec, without printing secrets', async () => {
   const closed = `localhost:${await freePort()}`
   const adminToken = (await readFile(join(mirror.dataDir, 'state', 'admin-token'), 'utf8')).trim()
   const cases: [Record<string, string | undefined>, string][] = [
@@ -83,14 +83,14 @@ test('whatever stops exec is a problem that names its cause, and no secret', asy
   expect((await doctor({}, '--base-url', mirror.adminUrl)).about('problem')).toContain("the mirror's admin port")
 })
 
-test('login names the admin port too', async () => {
+test('login explains the mistake when it is given the admin port', async () => {
   const options = { caFile: working.TERRAMIRROR_CA_FILE } as Parameters<typeof logIn>[1]
   vi.stubEnv('TERRAMIRROR_CONFIG_DIR', laptop)
   await expect(logIn(new URL(mirror.adminUrl), options)).rejects.toThrow("the mirror's admin port")
   vi.unstubAllEnvs()
 })
 
-test('a token that the mirror ignores is a warning', async () => {
+test('doctor warns about a token that the mirror ignores', async () => {
   const config = {
     auth: { anonymous: 'all', tokens: { red: tokenEntry('red', { policy: 'all' }) } },
     policies: { all: { providers: {} } },
@@ -102,7 +102,7 @@ test('a token that the mirror ignores is a warning', async () => {
   expect(findings.about('ok caller')).toContain('an anonymous client')
 })
 
-test('with the built-in mirror it says so, starts nothing, and still checks the defaults of a server', async () => {
+test('doctor reports the built-in mirror without starting it, and still checks the server defaults', async () => {
   const findings = await doctor({})
   expect(findings.about('skipped mirror')).toContain('exec would use the built-in mirror')
   expect(findings.about('ok data folder')).toContain('does not exist yet')
@@ -110,21 +110,24 @@ test('with the built-in mirror it says so, starts nothing, and still checks the 
   expect(await readdir(laptop)).toEqual([])
 })
 
-test.each(['config.yaml', 'data/format'])('beside a %s, the variables of exec change nothing', async (name) => {
-  await mkdir(join(laptop, 'data'))
-  await writeFile(join(laptop, name), name === 'config.yaml' ? 'admin: off\n' : '1\n')
-  const checksOf = ({ all }: Findings) => all.map(({ check, verdict }) => `${verdict} ${check}`)
-  const checks = checksOf(await doctor({ TERRAMIRROR_URL: 'no URL', TERRAMIRROR_TOKEN_FILE: 'missing' }))
-  expect(checks).toEqual(checksOf(await doctor({})))
-  expect(checks).toContain('ok data folder')
-})
+test.each(['config.yaml', 'data/format'])(
+  "in a directory with %s, doctor checks the server and ignores exec's environment variables",
+  async (name) => {
+    await mkdir(join(laptop, 'data'))
+    await writeFile(join(laptop, name), name === 'config.yaml' ? 'admin: off\n' : '1\n')
+    const checksOf = ({ all }: Findings) => all.map(({ check, verdict }) => `${verdict} ${check}`)
+    const checks = checksOf(await doctor({ TERRAMIRROR_URL: 'no URL', TERRAMIRROR_TOKEN_FILE: 'missing' }))
+    expect(checks).toEqual(checksOf(await doctor({})))
+    expect(checks).toContain('ok data folder')
+  },
+)
 
-test("another program's config.yaml does not keep doctor from checking the mirror of exec", async () => {
+test("another program's config.yaml does not keep doctor from checking the mirror that exec uses", async () => {
   await writeFile(join(laptop, 'config.yaml'), 'region: eu-west-1\n')
   expect((await doctor(working)).lines).toContainEqual(expect.stringContaining('ok caller: the token red'))
 })
 
-test('an invalid TERRAMIRROR_URL is a finding, also beside an invalid config.yaml', async () => {
+test('doctor reports an invalid TERRAMIRROR_URL, even next to an invalid config.yaml', async () => {
   const finding = expect.stringContaining('problem mirror: TERRAMIRROR_URL: expected an absolute URL')
   expect((await doctor({ TERRAMIRROR_URL: 'no URL' })).lines).toEqual([finding])
   await writeFile(join(laptop, 'config.yaml'), 'region: eu-west-1\n')

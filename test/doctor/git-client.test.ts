@@ -25,40 +25,46 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
   ],
   ['does not trust the mirror', RULE, 'problem', /does not trust its certificate/],
   [
-    'asks the mirror with a token',
+    'uses the mirror with a token',
     RULE.replace('//localhost', '//ci:planted@localhost') + TRUST,
     'ok',
     /uses the mirror$/,
   ],
   ['would download files from LFS', RULE + TRUST + LFS, 'warning', /git-lfs is active/],
   ['skips files in LFS', `${RULE}${TRUST}${LFS} --skip`, 'ok', /uses the mirror$/],
-  ['names a missing file', RULE + TRUST.replace('ca.pem', 'gone'), 'problem', /sslCAInfo names .*gone.*ENOENT/],
-  ['has its trust overridden', RULE + TRUST, 'problem', /GIT_SSL_CAINFO names .*other.pem, which lacks/, 'other.pem'],
-  ['trusts the mirror by a variable', RULE, 'ok', /uses the mirror$/, 'data/trust/ca.pem'],
+  ['names a missing CA file', RULE + TRUST.replace('ca.pem', 'gone'), 'problem', /sslCAInfo names .*gone.*ENOENT/],
+  [
+    'has its CA file overridden by GIT_SSL_CAINFO',
+    RULE + TRUST,
+    'problem',
+    /GIT_SSL_CAINFO names .*other.pem, which lacks/,
+    'other.pem',
+  ],
+  ['trusts the mirror through GIT_SSL_CAINFO', RULE, 'ok', /uses the mirror$/, 'data/trust/ca.pem'],
   ['has no rule for the host', '', 'skipped', /contacts the host directly/],
   [
-    'has a longer rule, which wins',
+    'has a longer insteadOf rule that bypasses the mirror',
     RULE + TRUST + OTHER,
     'problem',
     /another insteadOf rule redirects git .* to git\.acme\.example/,
   ],
-])('doctor says that git on this machine %s', async ([, gitConfig, verdict, says, override]) => {
-  await using folder = await makeTempFolder()
-  const file = join(folder.path, 'gitconfig')
+])('doctor detects that git on this machine %s', async ([, gitConfig, verdict, message, override]) => {
+  await using directory = await makeTempFolder()
+  const file = join(directory.path, 'gitconfig')
   await writeFile(file, gitConfig)
   const [own = '', other = ''] = rootCertificates
-  await mkdir(join(folder.path, 'data/trust'), { recursive: true })
-  await writeFile(join(folder.path, 'data/trust/ca.pem'), own)
-  await writeFile(join(folder.path, 'other.pem'), other)
+  await mkdir(join(directory.path, 'data/trust'), { recursive: true })
+  await writeFile(join(directory.path, 'data/trust/ca.pem'), own)
+  await writeFile(join(directory.path, 'other.pem'), other)
   const set = ['git={git.acme.example: {include: ["**"]}}']
   const context = {
-    config: await loadConfig({ set, cwd: folder.path, env: {} }),
+    config: await loadConfig({ set, cwd: directory.path, env: {} }),
     env: {
       ...BASE_ENV,
       GIT_CONFIG_GLOBAL: file,
       GIT_CONFIG_NOSYSTEM: '1',
-      HOME: folder.path,
-      GIT_SSL_CAINFO: override && join(folder.path, override),
+      HOME: directory.path,
+      GIT_SSL_CAINFO: override && join(directory.path, override),
     },
     baseUrl: undefined,
     ...{
@@ -71,6 +77,6 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
     },
   }
   const findings = await checkGitClient(context, AbortSignal.timeout(30_000))
-  expect(findings.at(-1)).toMatchObject({ verdict, text: expect.stringMatching(says) })
+  expect(findings.at(-1)).toMatchObject({ verdict, text: expect.stringMatching(message) })
   expect(JSON.stringify(findings)).not.toContain('planted')
 })

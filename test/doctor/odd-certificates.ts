@@ -6,18 +6,17 @@ import * as x509 from '@peculiar/x509'
 const DAY_MS = 86_400_000
 const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const
 
-/** RSA of so many bits, signing with this hash. */
 export function rsa(modulusLength: number, hash: 'SHA-1' | 'SHA-256' = 'SHA-256') {
   return { name: 'RSASSA-PKCS1-v1_5', modulusLength, publicExponent: new Uint8Array([1, 0, 1]), hash } as const
 }
 
-/** How a certificate differs from one that every client takes. */
+/** How a certificate differs from one that every client accepts. */
 export interface Oddity {
   /** Default `mirror.example.test`; none at all if empty. */
   readonly names?: readonly string[]
   readonly days?: { readonly from: number; readonly to: number }
   readonly usage?: x509.ExtendedKeyUsage
-  /** Of its own key. */
+  /** The algorithm of the certificate's own key. */
   readonly key?: typeof ECDSA | ReturnType<typeof rsa>
   readonly isAuthority?: boolean
 }
@@ -26,13 +25,13 @@ export interface Oddity {
 export interface OddCertificate {
   readonly pem: string
   readonly keyPem: string
-  issue(oddity: Oddity): Promise<OddCertificate>
+  issue(overrides: Oddity): Promise<OddCertificate>
 }
 
-/** An untrusted certificate authority; `key` is how it signs. */
+/** An untrusted CA that signs with the algorithm `key`. */
 export async function createOddAuthority(key: Oddity['key'] = ECDSA): Promise<OddCertificate> {
   x509.cryptoProvider.set(crypto)
-  return make({ isAuthority: true, key, names: [] }, undefined)
+  return createCertificate({ isAuthority: true, key, names: [] }, undefined)
 }
 
 interface Issuer {
@@ -41,10 +40,10 @@ interface Issuer {
   readonly algorithm: NonNullable<Oddity['key']>
 }
 
-async function make(oddity: Oddity, issuer: Issuer | undefined): Promise<OddCertificate> {
-  const { names = ['mirror.example.test'], days = { from: -1, to: 90 }, key = ECDSA, isAuthority = false } = oddity
+async function createCertificate(overrides: Oddity, issuer: Issuer | undefined): Promise<OddCertificate> {
+  const { names = ['mirror.example.test'], days = { from: -1, to: 90 }, key = ECDSA, isAuthority = false } = overrides
   const keys = (await crypto.subtle.generateKey(key, true, ['sign', 'verify'])) as CryptoKeyPair
-  const usage = oddity.usage ?? x509.ExtendedKeyUsage.serverAuth
+  const usage = overrides.usage ?? x509.ExtendedKeyUsage.serverAuth
   const subject = `CN=${isAuthority ? `Odd authority ${randomBytes(4).toString('hex')}` : 'mirror.example.test'}`
   const flags = isAuthority ? x509.KeyUsageFlags.keyCertSign : x509.KeyUsageFlags.digitalSignature
   const certificate = await x509.X509CertificateGenerator.create({
@@ -65,7 +64,7 @@ async function make(oddity: Oddity, issuer: Issuer | undefined): Promise<OddCert
   })
   const keyPem = x509.PemConverter.encode(await crypto.subtle.exportKey('pkcs8', keys.privateKey), 'PRIVATE KEY')
   const self: Issuer = { certificate, privateKey: keys.privateKey, algorithm: key }
-  return { pem: `${certificate.toString('pem')}\n`, keyPem, issue: (next) => make(next, self) }
+  return { pem: `${certificate.toString('pem')}\n`, keyPem, issue: (next) => createCertificate(next, self) }
 }
 
 function alternativeNames(names: readonly string[]): x509.Extension {

@@ -5,7 +5,6 @@ import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 
-/** An answer on its way through a front. */
 export interface PassedAnswer {
   readonly path: string
   status: number
@@ -13,21 +12,21 @@ export interface PassedAnswer {
   body: Buffer
 }
 
-/** A TLS front before a mirror, that alters what it should leave alone. */
+/** A TLS reverse proxy that modifies the mirror's responses. */
 export interface OddFront extends AsyncDisposable {
   readonly url: string
   readonly caPem: string
 }
 
-/** Starts a front at `https://localhost:PORT/`; `alter` changes each answer, which has been read whole. */
-export async function startOddFront(target: string, alter: (answer: PassedAnswer) => void): Promise<OddFront> {
-  const authority = await createTestAuthority()
+/** Listens at `https://localhost:PORT/`. `alter` changes each response after it has been buffered. */
+export async function startOddFront(target: string, alter: (response: PassedAnswer) => void): Promise<OddFront> {
+  const ca = await createTestAuthority()
   const { hostname, port } = new URL(target)
-  const server = createServer(await authority.issue(['localhost']), (incoming, outgoing) => {
+  const server = createServer(await ca.issue(['localhost']), (incoming, outgoing) => {
     const { url: path = '/', method, headers } = incoming
-    const passed = httpRequest({ hostname, port, path, method, headers, agent: false }, async (answer) => {
-      const body = await buffer(answer)
-      const altered: PassedAnswer = { path, status: answer.statusCode ?? 0, headers: { ...answer.headers }, body }
+    const passed = httpRequest({ hostname, port, path, method, headers, agent: false }, async (response) => {
+      const body = await buffer(response)
+      const altered: PassedAnswer = { path, status: response.statusCode ?? 0, headers: { ...response.headers }, body }
       alter(altered)
       outgoing.writeHead(altered.status, altered.headers).end(method === 'HEAD' ? undefined : altered.body)
     })
@@ -38,7 +37,7 @@ export async function startOddFront(target: string, alter: (answer: PassedAnswer
   await once(server, 'listening')
   return {
     url: `https://localhost:${(server.address() as AddressInfo).port}/`,
-    caPem: authority.caPem,
+    caPem: ca.caPem,
     async [Symbol.asyncDispose]() {
       const closed = once(server, 'close')
       server.close()

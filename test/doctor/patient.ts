@@ -7,10 +7,10 @@ import type { Finding } from '../../src/doctor/finding.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import type { TestOrigin } from '../fixtures/origin/origin.ts'
 
-/** A folder with the configuration of a mirror, which may run or not. */
+/** A directory with the configuration of a mirror, which may or may not be running. */
 export interface Patient extends AsyncDisposable {
   readonly folder: string
-  /** Writes a file below the folder; its path. */
+  /** Writes a file in the directory, and returns its path. */
   write(name: string, text: string, mode?: number): Promise<string>
   examine(options?: Partial<ExaminationOptions>): Promise<Findings>
 }
@@ -23,7 +23,7 @@ export class Findings {
     this.all = all
   }
 
-  /** All lines that begin so, one below the other. */
+  /** The matching lines, joined with line feeds. */
   about(start: string): string {
     return this.lines.filter((line) => line.startsWith(start)).join('\n')
   }
@@ -32,20 +32,18 @@ export class Findings {
     return this.all.map(({ check, verdict, text, remedy }) => `${verdict} ${check}: ${text} ${remedy ?? ''}`.trim())
   }
 
-  /** Warnings and problems. */
   get complaints(): string[] {
     return this.lines.filter((line) => /^(problem|warning)/.test(line))
   }
 }
 
-/** More of the configuration, by its keys. */
 export type More = Record<string, unknown> & { origins?: Record<string, unknown> }
 
-/** A fresh folder with a valid configuration, changed by `more`. The origin is reached without DNS. */
-export async function createPatient(origin: TestOrigin, more: More = {}): Promise<Patient> {
-  const folder = await mkdtemp(join(tmpdir(), 'test-doctor-'))
+/** Creates a directory with a valid configuration, plus `overrides`. The origin is reached without DNS. */
+export async function createPatient(origin: TestOrigin, overrides: More = {}): Promise<Patient> {
+  const directory = await mkdtemp(join(tmpdir(), 'test-doctor-'))
   const write = async (name: string, text: string, mode = 0o600) => {
-    const path = join(folder, name)
+    const path = join(directory, name)
     await mkdir(join(path, '..'), { recursive: true })
     await writeFile(path, text, { mode })
     return path
@@ -55,19 +53,19 @@ export async function createPatient(origin: TestOrigin, more: More = {}): Promis
   const base = {
     listen: { port: await freePort() },
     admin: 'off',
-    // Else it matters how full the machine's disk is.
+    // Otherwise the result would depend on how full the machine's disk is.
     archives: { maxSize: '100MB' },
     defaultOrigin: host,
     origins: { [host]: { address: origin.address, caFile: './origin-ca.pem' } },
   }
-  await write('config.yaml', stringify({ ...base, ...more }))
+  await write('config.yaml', stringify({ ...base, ...overrides }))
   return {
-    folder,
+    folder: directory,
     write,
     async examine(options) {
-      const usual = { file: join(folder, 'config.yaml'), set: [], cwd: folder, env: {}, isOffline: false }
+      const usual = { file: join(directory, 'config.yaml'), set: [], cwd: directory, env: {}, isOffline: false }
       return new Findings(await examine({ ...usual, providers: [`${host}/acme/widget`], ...options }))
     },
-    [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }),
+    [Symbol.asyncDispose]: () => rm(directory, { recursive: true, force: true }),
   }
 }

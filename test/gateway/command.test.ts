@@ -10,7 +10,7 @@ import { MAIN } from '../programs.ts'
 test.each([
   [[], 1, 'pass --kubeconfig FILE'],
   [['--pod-label', 'app'], 2, 'Expected KEY=VALUE'],
-])('gateway %j ends with %i and says: %s', (args, status, advice) => {
+])('the gateway command with %j exits with %i and prints "%s"', (args, status, advice) => {
   const run = spawnSync(process.execPath, [MAIN, 'gateway', ...args], { env: PROCESS_ENV, encoding: 'utf8' })
   expect(run).toMatchObject({ status, stderr: expect.stringContaining(advice) })
 })
@@ -20,12 +20,12 @@ contexts: [{ name: a, context: { cluster: b, user: c, namespace: ns } }]
 clusters: [{ name: b, cluster: { server: "https://api.example/", certificate-authority-data: ${btoa('CA')} } }]
 users: [{ name: c, user: ${user} }]`
 
-test('a kubeconfig gives inline data, files beside it, and the current content of a token file', async () => {
-  await using folder = await mkdtempDisposable(join(tmpdir(), 'test-kubeconfig-'))
-  const write = (name: string, text: string) => writeFile(join(folder.path, name), text)
+test('a kubeconfig can use inline data, relative file paths, and a token file that is rotated', async () => {
+  await using tempDir = await mkdtempDisposable(join(tmpdir(), 'test-kubeconfig-'))
+  const write = (name: string, text: string) => writeFile(join(tempDir.path, name), text)
   await write('config', kubeconfigFor('{ tokenFile: token, client-certificate: crt, client-key: key }'))
   for (const name of ['token', 'crt', 'key']) await write(name, name.toUpperCase())
-  const access = await findApiAccess(join(folder.path, 'config'), {})
+  const access = await findApiAccess(join(tempDir.path, 'config'), {})
   expect(access).toMatchObject({
     server: 'https://api.example',
     namespace: 'ns',
@@ -38,10 +38,10 @@ test('a kubeconfig gives inline data, files beside it, and the current content o
 test.each([
   ['{ exec: { command: hunter2 } }', 'plugins are not supported'],
   ['{ token: "hunter2 }', 'line 4'],
-])('the user %s is refused without quoting the file', async (user, reason) => {
-  await using folder = await mkdtempDisposable(join(tmpdir(), 'test-kubeconfig-'))
-  await writeFile(join(folder.path, 'config'), kubeconfigFor(user))
-  const message = await findApiAccess(join(folder.path, 'config'), {}).catch(String)
+])('a kubeconfig with the user %s is rejected without leaking its contents', async (user, reason) => {
+  await using tempDir = await mkdtempDisposable(join(tmpdir(), 'test-kubeconfig-'))
+  await writeFile(join(tempDir.path, 'config'), kubeconfigFor(user))
+  const message = await findApiAccess(join(tempDir.path, 'config'), {}).catch(String)
   expect(message).toContain(reason)
   expect(message).not.toContain('hunter2')
 })

@@ -17,8 +17,8 @@ import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 import { ask, digestOf, echo, open, outcomeOf } from './http.ts'
 
 const address = '127.0.0.1'
-const authority = await createTestAuthority()
-const pair = await authority.issue([address, 'backend'])
+const ca = await createTestAuthority()
+const pair = await ca.issue([address, 'backend'])
 const certificate = parseListenerCertificate({ certificate: pair.cert, key: pair.key })
 const BYTES = randomBytes(5 * LARGE_BODY_BYTES + 1)
 
@@ -26,7 +26,7 @@ const BYTES = randomBytes(5 * LARGE_BODY_BYTES + 1)
 async function startProxy(handler: RequestListener = echo('backend'), scheme: 'http' | 'https' = 'http') {
   const server = (scheme === 'https' ? createHttpsServer(pair, handler) : createServer(handler)).listen(0, address)
   await once(server, 'listening')
-  const tls = scheme === 'https' ? { servername: 'backend', ca: authority.caPem } : undefined
+  const tls = scheme === 'https' ? { servername: 'backend', ca: ca.caPem } : undefined
   const backend = { endpoints: [{ host: address, port: (server.address() as AddressInfo).port }], tls }
   const log: string[] = []
   const plane = new DataPlane(
@@ -47,7 +47,7 @@ async function startProxy(handler: RequestListener = echo('backend'), scheme: 'h
   }
   await setRule({})
   return {
-    question: { address, port, path: '/a', ...(tls && { ca: tls.ca }) },
+    target: { address, port, path: '/a', ...(tls && { ca: tls.ca }) },
     backend,
     log,
     setRule,
@@ -59,15 +59,15 @@ async function startProxy(handler: RequestListener = echo('backend'), scheme: 'h
   }
 }
 
-describe('requests', () => {
-  test("what a client says about its address is replaced by the connection's", async () => {
+describe("the gateway's request handling", () => {
+  test("replaces a client's forwarding headers with the connection's real address", async () => {
     await using proxy = await startProxy()
     const claims = ['X-Forwarded-For', 'X_Forwarded_For', 'Forwarded', 'X-Real-IP', 'X-Forwarded-Proto', 'X-Hop']
     const headers = {
       ...Object.fromEntries(claims.map((name) => [name, ['192.0.2.1', '192.0.2.2']])),
       connection: 'x-forwarded-for, X-Hop',
     }
-    const { echoed } = await ask({ ...proxy.question, host: 'a.example:8080', localAddress: '127.0.0.9', headers })
+    const { echoed } = await ask({ ...proxy.target, host: 'a.example:8080', localAddress: '127.0.0.9', headers })
     expect(echoed.headers).toEqual({
       host: 'a.example:8080',
       connection: 'keep-alive',
@@ -78,20 +78,20 @@ describe('requests', () => {
   })
 
   test.each([{ 'content-length': '5' }, { 'transfer-encoding': 'chunked' }])(
-    'a body keeps its framing: %j',
+    'forwards a request body intact with the framing %j',
     async (framing) => {
       await using proxy = await startProxy()
       const headers = { ...framing, connection: Object.keys(framing), expect: '100-continue' }
-      const { echoed } = await ask({ ...proxy.question, path: '/a/%2F..x?q=/../', headers, body: 'hello' })
+      const { echoed } = await ask({ ...proxy.target, path: '/a/%2F..x?q=/../', headers, body: 'hello' })
       expect(echoed).toMatchObject({ url: '/a/%2F..x?q=/../', body: 'hello' })
     },
   )
 
   test.each([{ path: '/a/../b' }, { path: '/a/%2E%2e/b' }, { path: '/a/..%2fb' }, { path: '/a/..' }, { host: 'a/b' }])(
-    '%j is refused',
+    'rejects the ambiguous request %j with 400',
     async (change) => {
       await using proxy = await startProxy()
-      expect(await outcomeOf({ ...proxy.question, ...change })).toBe(400)
+      expect(await outcomeOf({ ...proxy.target, ...change })).toBe(400)
     },
   )
 
@@ -102,21 +102,21 @@ describe('requests', () => {
     [{ port: 80, path: { replaceFullPath: '/x' } }, '/a/b?c', 'http://h/x?c'],
     [{ port: 80, path: { replacePrefixMatch: '/x/' } }, '/a/b', 'http://h/x/b'],
     [{ port: 80, path: { replacePrefixMatch: '' } }, '/a', 'http://h/'],
-  ] as const)('the redirect %j leads from %s to %s', async (redirect, path, location) => {
+  ] as const)('applies the redirect filter %j, from %s to %s', async (redirect, path, location) => {
     await using proxy = await startProxy()
     await proxy.setRule({ redirect: { statusCode: 308, ...redirect } })
-    expect(await outcomeOf({ ...proxy.question, host: 'h:1', path })).toBe(`308 ${location}`)
+    expect(await outcomeOf({ ...proxy.target, host: 'h:1', path })).toBe(`308 ${location}`)
   })
 
-  test('a filter with a value that HTTP forbids fails only its own requests', async () => {
+  test('fails the request, without crashing, if a filter has a value that HTTP forbids', async () => {
     await using proxy = await startProxy()
     await proxy.setRule({ redirect: { statusCode: 302, path: { replaceFullPath: '/\n' } } })
-    expect(await outcomeOf(proxy.question)).toBe(500)
+    expect(await outcomeOf(proxy.target)).toBe(500)
     await proxy.setRule({ headerModifier: { set: [{ name: 'a', value: '\n' }] } })
-    expect(await outcomeOf(proxy.question)).toBe(502)
+    expect(await outcomeOf(proxy.target)).toBe(502)
   })
 
-  test('an invalid backend keeps its share, which gets 500', async () => {
+  test("returns 500 for an invalid backend's weighted share of the requests", async () => {
     await using proxy = await startProxy()
     await proxy.setRule({
       backends: [
@@ -124,91 +124,91 @@ describe('requests', () => {
         { weight: 1, backend: undefined },
       ],
     })
-    const outcomes = await Promise.all(Array.from({ length: 100 }, () => outcomeOf(proxy.question)))
+    const outcomes = await Promise.all(Array.from({ length: 100 }, () => outcomeOf(proxy.target)))
     expect(outcomes.filter((each) => each === 500).length / 100).toBeCloseTo(0.25, 1)
   })
 
-  test('a GET without an answer is repeated, a POST is not, and the log has no path', async () => {
+  test('retries a GET but not a POST after a dropped connection, and does not log the path', async () => {
     const seen: unknown[] = []
     await using proxy = await startProxy(({ method, socket }) => seen.push(method) && socket.destroy())
     for (const method of ['GET', 'POST'])
-      expect(await outcomeOf({ ...proxy.question, method, path: '/a/secret' })).toBe(502)
+      expect(await outcomeOf({ ...proxy.target, method, path: '/a/secret' })).toBe(502)
     expect(seen).toEqual(['GET', 'GET', 'GET', 'POST'])
     expect(proxy.log.join()).toContain('ns/route')
     expect(proxy.log.join()).not.toContain('secret')
   })
 
-  test('a connection that outlives its Gateway reaches no backend', async () => {
+  test('returns 404 on a connection that is still open after its Gateway was removed', async () => {
     await using proxy = await startProxy()
-    const socket = connect(proxy.question.port, address)
+    const socket = connect(proxy.target.port, address)
     await new Promise((resolve) => socket.write('GET /a HTTP/1.1\r\n', resolve))
-    expect(await outcomeOf(proxy.question)).toBe('backend')
+    expect(await outcomeOf(proxy.target)).toBe('backend')
     await proxy.plane.apply(new Map())
     socket.write('Host: a\r\n\r\n')
     expect(await text(socket)).toMatch(/^HTTP\/1.1 404/)
   })
 
-  test('a backend may take longer to answer than a connection may take to open or stay idle', async () => {
+  test('waits for a slow backend longer than the connect and keep-alive timeouts', async () => {
     await using proxy = await startProxy((_, response) => setTimeout(() => response.end(), 5500), 'https')
-    expect(await outcomeOf(proxy.question)).toBe(200)
+    expect(await outcomeOf(proxy.target)).toBe(200)
   })
 
-  test('an open connection is not reused when the policy asks for another name', async () => {
+  test("does not reuse a backend connection after the TLS policy's server name changes", async () => {
     await using proxy = await startProxy(echo('backend'), 'https')
-    expect(await outcomeOf(proxy.question)).toBe('backend')
-    const backend = { ...proxy.backend, tls: { servername: 'other', ca: authority.caPem } }
+    expect(await outcomeOf(proxy.target)).toBe('backend')
+    const backend = { ...proxy.backend, tls: { servername: 'other', ca: ca.caPem } }
     await proxy.setRule({ backends: [{ weight: 1, backend }] })
-    expect(await outcomeOf(proxy.question)).toBe(502)
+    expect(await outcomeOf(proxy.target)).toBe(502)
   })
 })
 
-describe.each(['requestMs', 'backendRequestMs'])('the timeout %s', (name) => {
-  const timeoutsOf = (ms: number) => ({ timeouts: { requestMs: Infinity, backendRequestMs: Infinity, [name]: ms } })
+describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) => {
+  const withTimeout = (ms: number) => ({ timeouts: { requestMs: Infinity, backendRequestMs: Infinity, [name]: ms } })
 
-  test('answers 504 for a silent backend, and does not send the request again', async () => {
+  test('returns 504 for an unresponsive backend, without a retry', async () => {
     let requests = 0
     await using proxy = await startProxy(() => requests++)
-    await proxy.setRule(timeoutsOf(100))
-    expect(await outcomeOf(proxy.question)).toBe(504)
+    await proxy.setRule(withTimeout(100))
+    expect(await outcomeOf(proxy.target)).toBe(504)
     expect(requests).toBeLessThan(2)
   })
 
-  test('answers 504 for a backend that never finishes the TLS handshake', async () => {
+  test('returns 504 for a backend that never finishes the TLS handshake', async () => {
     await using proxy = await startProxy()
     await using silent = createTcpServer((socket) => socket.resume()).listen(0, address)
     await once(silent, 'listening')
     const endpoints = [{ host: address, port: (silent.address() as AddressInfo).port }]
     await proxy.setRule({
-      ...timeoutsOf(100),
+      ...withTimeout(100),
       backends: [{ weight: 1, backend: { endpoints, tls: { servername: 'a' } } }],
     })
-    expect(await outcomeOf(proxy.question)).toBe(504)
+    expect(await outcomeOf(proxy.target)).toBe(504)
   })
 
-  test.each([10, 1e10])('cuts off a body of %d bytes that stalls', async (length) => {
+  test.each([10, 1e10])('aborts a stalled response body of %d bytes', async (length) => {
     await using proxy = await startProxy((_, response) =>
       response.writeHead(200, { 'content-length': length }).write('a'),
     )
-    await proxy.setRule(timeoutsOf(1000))
-    await expect(ask(proxy.question)).rejects.toThrow('aborted')
+    await proxy.setRule(withTimeout(1000))
+    await expect(ask(proxy.target)).rejects.toThrow('aborted')
   })
 
-  test('may be longer than a timer can wait', async () => {
+  test('does not fire early if it exceeds the maximum timer delay', async () => {
     await using proxy = await startProxy((_, response) => setTimeout(() => response.end(), 50))
-    await proxy.setRule(timeoutsOf(99_999 * 3_600_000))
-    expect(await outcomeOf(proxy.question)).toBe(200)
+    await proxy.setRule(withTimeout(99_999 * 3_600_000))
+    expect(await outcomeOf(proxy.target)).toBe(200)
   })
 })
 
-describe.each(['http', 'https'] as const)('answers over %s', (scheme) => {
-  test('reason phrase and repeated headers arrive, and connections to the backend are reused', async () => {
+describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) => {
+  test('keep their reason phrase and repeated headers, and reuse backend connections', async () => {
     const sockets = new Set()
     await using proxy = await startProxy(({ socket }, response) => {
       sockets.add(socket)
       response.writeHead(404, 'No such provider', { 'set-cookie': ['a', 'b'] }).end('x'.repeat(500_000))
     }, scheme)
     for (let count = 0; count < 10; count++) {
-      expect(await ask(proxy.question)).toMatchObject({
+      expect(await ask(proxy.target)).toMatchObject({
         statusMessage: 'No such provider',
         headers: { 'set-cookie': ['a', 'b'] },
       })
@@ -219,62 +219,71 @@ describe.each(['http', 'https'] as const)('answers over %s', (scheme) => {
   test.each([
     ['HEAD', 200],
     ['GET', 304],
-  ])('%s with %i states a large length and has no body', async (method, status) => {
-    await using proxy = await startProxy(
-      (_, response) => response.writeHead(status, { 'content-length': 1e9 }).end(),
-      scheme,
-    )
-    expect(await ask({ ...proxy.question, method })).toMatchObject({
-      status,
-      headers: { 'content-length': '1000000000' },
-    })
-  })
+  ])(
+    'a response to %s with status %i keeps its large Content-Length, although it has no body',
+    async (method, status) => {
+      await using proxy = await startProxy(
+        (_, response) => response.writeHead(status, { 'content-length': 1e9 }).end(),
+        scheme,
+      )
+      expect(await ask({ ...proxy.target, method })).toMatchObject({
+        status,
+        headers: { 'content-length': '1000000000' },
+      })
+    },
+  )
 
-  test.each(['keep-alive', 'close'])('concurrent bodies of every size arrive intact (%s)', async (connection) => {
-    const bodies = [0, 1, 70_000, LARGE_BODY_BYTES - 1, LARGE_BODY_BYTES, BYTES.length - 7, BYTES.length].map((size) =>
-      BYTES.subarray(BYTES.length - size),
-    )
-    await using proxy = await startProxy(
-      ({ headers }, response) => response.setHeader('connection', connection).end(bodies[Number(headers.index)]),
-      scheme,
-    )
-    const received = bodies.map(async (_, index) => {
-      const answer = await open({ ...proxy.question, headers: { index: String(index) } })
-      await sleep(100 * (index % 2))
-      return digestOf(answer)
-    })
-    expect(await Promise.all(received)).toEqual(await Promise.all(bodies.map((body) => digestOf([body]))))
-    expect(proxy.log).toEqual([])
-  })
+  test.each(['keep-alive', 'close'])(
+    'concurrent response bodies of every size arrive intact (Connection: %s)',
+    async (connection) => {
+      const bodies = [0, 1, 70_000, LARGE_BODY_BYTES - 1, LARGE_BODY_BYTES, BYTES.length - 7, BYTES.length].map(
+        (size) => BYTES.subarray(BYTES.length - size),
+      )
+      await using proxy = await startProxy(
+        ({ headers }, response) => response.setHeader('connection', connection).end(bodies[Number(headers.index)]),
+        scheme,
+      )
+      const received = bodies.map(async (_, index) => {
+        const response = await open({ ...proxy.target, headers: { index: String(index) } })
+        await sleep(100 * (index % 2))
+        return digestOf(response)
+      })
+      expect(await Promise.all(received)).toEqual(await Promise.all(bodies.map((body) => digestOf([body]))))
+      expect(proxy.log).toEqual([])
+    },
+  )
 
-  describe.each([{ 'content-length': 1e10 }, { 'transfer-encoding': 'chunked' }])('with %j', (headers) => {
-    test('each piece arrives at once, and a body that breaks off does not look complete', async () => {
-      let sending: ServerResponse | undefined
-      await using proxy = await startProxy((_, response) => {
-        sending = response.writeHead(200, headers)
-        response.flushHeaders()
-      }, scheme)
-      const pieces = (await open(proxy.question))[Symbol.asyncIterator]()
-      for (const piece of 'abc') {
-        sending?.write(piece)
-        expect(String((await pieces.next()).value)).toBe(piece)
-      }
-      sending?.destroy()
-      await expect(pieces.next()).rejects.toThrow('aborted')
-    })
+  describe.each([{ 'content-length': 1e10 }, { 'transfer-encoding': 'chunked' }])(
+    'a streamed response with %j',
+    (headers) => {
+      test('each chunk is forwarded immediately, and a truncated body does not look complete', async () => {
+        let sending: ServerResponse | undefined
+        await using proxy = await startProxy((_, response) => {
+          sending = response.writeHead(200, headers)
+          response.flushHeaders()
+        }, scheme)
+        const chunks = (await open(proxy.target))[Symbol.asyncIterator]()
+        for (const chunk of 'abc') {
+          sending?.write(chunk)
+          expect(String((await chunks.next()).value)).toBe(chunk)
+        }
+        sending?.destroy()
+        await expect(chunks.next()).rejects.toThrow('aborted')
+      })
 
-    test('a client that stops reading stops the backend, and one that leaves releases it', async () => {
-      let megabytes = 0
-      let sending: ServerResponse | undefined
-      const source = new Readable({ read: () => source.push(++megabytes < 300 ? BYTES.subarray(0, 1e6) : null) })
-      await using proxy = await startProxy((_, response) => {
-        sending = source.pipe(response.writeHead(200, headers))
-      }, scheme)
-      const answer = await open(proxy.question)
-      await expect.poll(async () => megabytes - (await sleep(200).then(() => megabytes))).toBe(0)
-      expect(megabytes).toBeLessThan(100)
-      answer.destroy()
-      await expect.poll(() => sending?.destroyed).toBe(true)
-    })
-  })
+      test("a client that stops reading pauses the backend, and a disconnect closes the backend's response", async () => {
+        let megabytes = 0
+        let sending: ServerResponse | undefined
+        const source = new Readable({ read: () => source.push(++megabytes < 300 ? BYTES.subarray(0, 1e6) : null) })
+        await using proxy = await startProxy((_, response) => {
+          sending = source.pipe(response.writeHead(200, headers))
+        }, scheme)
+        const response = await open(proxy.target)
+        await expect.poll(async () => megabytes - (await sleep(200).then(() => megabytes))).toBe(0)
+        expect(megabytes).toBeLessThan(100)
+        response.destroy()
+        await expect.poll(() => sending?.destroyed).toBe(true)
+      })
+    },
+  )
 })

@@ -5,10 +5,10 @@ import { GeneratedCertificates } from '../../src/gateway/generated-certificates.
 import type { Resource } from '../deploy/kubernetes.ts'
 import { resource, SETTINGS } from './objects.ts'
 
-async function openAuthority() {
-  const generated = new GeneratedCertificates(SETTINGS)
+async function createIssuer() {
+  const issuer = new GeneratedCertificates(SETTINGS)
   const update = (hostname: string, data?: object, days = 0) =>
-    generated.update(
+    issuer.update(
       { findData: () => resource('Secret', 'authority', { data }) },
       [hostname],
       new Date(Date.now() + days * DAY_MS),
@@ -20,22 +20,22 @@ async function openAuthority() {
   return { update, certificateFor }
 }
 
-test('a certificate is reused, and replaced long before it expires', async () => {
-  const { certificateFor } = await openAuthority()
+test('a generated listener certificate is reused for 30 days, and then replaced', async () => {
+  const { certificateFor } = await createIssuer()
   const first = await certificateFor('*.example.com')
   expect(new X509Certificate(first.certificate).checkHost('a.example.com')).toBeDefined()
   expect(await certificateFor('*.example.com', 29)).toBe(first)
   expect((await certificateFor('*.example.com', 31)).certificate).not.toBe(first.certificate)
 })
 
-test('a foreign hostname and an expired authority are explained', async () => {
-  const { certificateFor } = await openAuthority()
+test('the gateway explains why it cannot issue a certificate: a foreign domain, or an expired CA', async () => {
+  const { certificateFor } = await createIssuer()
   expect(await certificateFor('notexample.com')).toContain('is allowed to sign only for example.com')
   expect(await certificateFor('example.com', 4000)).toContain('has expired')
 })
 
-test('a Secret with other content is never overwritten', async () => {
-  const { certificates, writes } = await (await openAuthority()).update('example.com', { 'ca.key': btoa('damaged') })
+test('the gateway never overwrites a CA Secret that has invalid content', async () => {
+  const { certificates, writes } = await (await createIssuer()).update('example.com', { 'ca.key': btoa('damaged') })
   expect(writes).toEqual([])
   expect(certificates.get('example.com')).toContain('is not a certificate')
 })

@@ -17,11 +17,11 @@ export interface Question {
   readonly ca?: string
   readonly servername?: string
   readonly localAddress?: string
-  /** Until kube-proxy knows a Service, connections to it get no answer at all. For requests that are polled. */
+  /** A connect timeout for polled requests. Until kube-proxy knows a Service, connections to it hang. */
   readonly connectMs?: number
 }
 
-/** Resolves with the head of the answer. The caller reads or destroys the body. */
+/** Resolves once the headers have arrived. The caller reads or destroys the body. */
 export function open({
   address,
   host = address,
@@ -38,21 +38,21 @@ export function open({
   })
 }
 
-/** The whole answer. `echoed` is what an echo server has received. */
-export async function ask(question: Question) {
-  const answer = await open(question)
-  const body = await text(answer)
-  const { statusCode: status, statusMessage, headers } = answer
+/** `echoed` is the request as an echo server received it. */
+export async function ask(request: Question) {
+  const response = await open(request)
+  const body = await text(response)
+  const { statusCode: status, statusMessage, headers } = response
   return { status, statusMessage, headers, body, echoed: headers['x-backend'] && body ? JSON.parse(body) : undefined }
 }
 
-/** The name of the echo server that answered, or the status with the location of a redirect, or the status. */
-export async function outcomeOf(question: Question): Promise<unknown> {
-  const { status, headers } = await ask(question)
+/** The name of the echo server that responded. Otherwise the status, with the location if it is a redirect. */
+export async function outcomeOf(request: Question): Promise<unknown> {
+  const { status, headers } = await ask(request)
   return headers['x-backend'] ?? (headers.location ? `${status} ${headers.location}` : status)
 }
 
-/** Answers with its name and the request. Like the conformance suite's backend, it waits if the query has `delay=1s`. */
+/** Responds with its name and the request. Like the conformance suite's backend, it waits for `?delay=1s`. */
 export function echo(name: string): RequestListener {
   return async (request, response) => {
     const { method, url, headers } = request

@@ -8,7 +8,7 @@ import { Reflector } from '../../src/gateway/kubernetes/reflector.ts'
 import { Watches, type WatchReader } from '../../src/gateway/kubernetes/watches.ts'
 import { Writer } from '../../src/gateway/kubernetes/writer.ts'
 
-/* What a real API server does only after minutes or by accident. The test answers each request itself. */
+/** A fake API server whose responses the test controls, for cases that are rare or slow with a real one. */
 
 async function startApi() {
   const waiting: ServerResponse[] = []
@@ -39,7 +39,7 @@ async function startApi() {
 const item = (name: string, resourceVersion = '1') => ({ metadata: { name, resourceVersion } })
 const page = (name: string, next = '') => ({ metadata: { resourceVersion: '5', continue: next }, items: [item(name)] })
 
-test('a reflector lists in pages, continues from a bookmark, and lists again after 410', async () => {
+test('a Kubernetes reflector lists in pages, resumes from a bookmark, and relists after 410', async () => {
   await using api = await startApi()
   using reflector = new Reflector({ path: '/things' }, api)
   const keys = () => [...(reflector.objects?.keys() ?? [])]
@@ -59,7 +59,7 @@ test('a reflector lists in pages, continues from a bookmark, and lists again aft
   await expect.poll(keys).toEqual(['/d'])
 })
 
-test('a list that is refused never counts as empty', async () => {
+test('a Kubernetes list that is denied with 403 is never treated as empty', async () => {
   await using api = await startApi()
   using watches = new Watches(api)
   const read = () => watches.read(async (reader) => reader.list({ path: '/things' }))
@@ -69,7 +69,7 @@ test('a list that is refused never counts as empty', async () => {
   expect(await read()).toBeUndefined()
 })
 
-test('a Secret survives a brief refusal, and is no longer watched when nothing refers to it', async () => {
+test('a watched Secret stays cached through a brief 403, and its watch stops when it is unused', async () => {
   await using api = await startApi()
   using watches = new Watches(api)
   const find = async (reader: WatchReader) => reader.find({ path: '/secrets', name: 'a' })
@@ -84,7 +84,7 @@ test('a Secret survives a brief refusal, and is no longer watched when nothing r
   await closed
 })
 
-test('the same write is repeated only after a pause', async () => {
+test('an identical Kubernetes write is retried only after a backoff', async () => {
   await using api = await startApi()
   using writer = new Writer(api.client, api.log)
   const want = (resourceVersion: string) =>
@@ -100,7 +100,7 @@ test('the same write is repeated only after a pause', async () => {
 test.each([
   ['the header Retry-After', 429, { 'retry-after': '1' }, {}],
   ['an error in the watch', 200, {}, { type: 'ERROR', object: { code: 429, details: { retryAfterSeconds: 1 } } }],
-])('a reflector waits as long as %s asks', async (_, status, headers, body) => {
+])('a Kubernetes reflector honors the retry delay from %s', async (_, status, headers, body) => {
   await using api = await startApi()
   using _reflector = new Reflector({ path: '/things' }, api)
   await api.answer('limit=', 200, page('a'))
@@ -111,7 +111,7 @@ test.each([
   expect(performance.now() - start).toBeGreaterThanOrEqual(1000)
 })
 
-test('Retry-After holds back every write', async () => {
+test('a Retry-After response delays all Kubernetes writes', async () => {
   await using api = await startApi()
   const failed = Promise.withResolvers<void>()
   using writer = new Writer(api.client, createLog({ level: 'warn', format: 'json' }, { write: () => failed.resolve() }))

@@ -5,7 +5,7 @@ import { type Plan, reconcile } from '../../src/gateway/reconcile/reconcile.ts'
 import type { GatewaySettings } from '../../src/gateway/settings.ts'
 import type { Resource } from '../deploy/kubernetes.ts'
 
-/* Objects as the API server returns them, with their defaults, for tests without a cluster. All are in one namespace. */
+/** Objects with their defaults, as the API server returns them, for tests without a cluster. All share a namespace. */
 
 export const SETTINGS: GatewaySettings = {
   controllerName: 'terramirror.dev/gateway',
@@ -20,7 +20,7 @@ export const NOW = '2030-01-01T00:00:00Z'
 
 let created = 0
 
-/** Each object is younger than the one before. */
+/** Each object is newer than the previous one. */
 export function resource(kind: string, name: string, fields: object = {}): Resource {
   const creationTimestamp = new Date(++created * 1000).toISOString()
   return {

@@ -7,7 +7,7 @@ import type { Resource } from '../deploy/kubernetes.ts'
 import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 import { gateway, NOW, plan, resource, route, SETTINGS } from './objects.ts'
 
-const authority = await createTestAuthority()
+const ca = await createTestAuthority()
 
 const statusOf = ({ writes }: Plan, uid: string): Resource =>
   (writes.find(({ id }) => id === uid)?.body as Resource)?.status
@@ -16,25 +16,25 @@ const summary = ({ conditions }: Resource): string[] =>
 const rulesOf = ({ table }: Plan) =>
   [...table.values()].flatMap((port) => port.listeners.get('*')?.matches.get('*') ?? []).map(({ rule }) => rule)
 
-describe('classes', () => {
-  test("another controller's class, Gateway and route get no write", () => {
+describe('GatewayClasses', () => {
+  test("another controller's GatewayClass, Gateway and route are left untouched", () => {
     const gatewayClasses = [resource('GatewayClass', 'ours', { spec: { controllerName: 'example.com/other' } })]
     expect(plan([gateway(), route()], { gatewayClasses })).toEqual({ table: new Map(), writes: [] })
   })
 
-  test('a class with parameters is refused, and its Gateways are ignored', () => {
+  test('a GatewayClass with a parametersRef is rejected, and its Gateways are ignored', () => {
     const spec = { controllerName: SETTINGS.controllerName, parametersRef: {} }
     const result = plan([gateway()], { gatewayClasses: [resource('GatewayClass', 'ours', { spec })] })
     expect(result.writes).toHaveLength(1)
     expect(summary(statusOf(result, 'GatewayClass ours'))).toContain('Accepted False InvalidParameters')
   })
 
-  test.each(['v1.6.1', 'v1.7.0'])('the CRDs of %s are supported', (version) => {
+  test.each(['v1.6.1', 'v1.7.0'])('the Gateway API CRDs of %s are reported as supported', (version) => {
     const status = statusOf(plan([], { bundleVersions: [version] }), 'GatewayClass ours')
     expect(summary(status)).toContain('SupportedVersion True SupportedVersion')
   })
 
-  test('the claimed features are sorted, and are those that the manual lists', () => {
+  test("the GatewayClass's supportedFeatures are sorted, and match the manual", () => {
     const names = statusOf(plan([]), 'GatewayClass ours').supportedFeatures.map(({ name }: Resource) => name)
     const page = readFileSync(new URL('../../docs/internals/gateway.md', import.meta.url), 'utf8')
     const rows =
@@ -45,14 +45,14 @@ describe('classes', () => {
     expect(names).toEqual(rows.join().match(/\w+/g)?.toSorted())
   })
 
-  test('untested CRDs are reported, and the class stays accepted', () => {
+  test('an untested CRD version is reported, but the GatewayClass stays accepted', () => {
     const status = statusOf(plan([], { bundleVersions: ['v1.6.1', 'v1.60.0'] }), 'GatewayClass ours')
     expect(summary(status)).toEqual(['Accepted True Accepted', 'SupportedVersion False UnsupportedVersion'])
   })
 })
 
 describe('Gateways', () => {
-  test('two protocols on one port have no winner', () => {
+  test('HTTP and HTTPS listeners on the same port are both rejected as conflicted', () => {
     const result = plan([gateway([{}, { protocol: 'HTTPS' }, { port: 81 }, { port: 81, protocol: 'TCP' }])])
     const { listeners } = statusOf(result, 'Gateway main')
     expect(listeners.map((each: Resource) => summary(each).includes('Conflicted True ProtocolConflict'))).toEqual([
@@ -67,14 +67,14 @@ describe('Gateways', () => {
   test.each([
     [{ addresses: [{ value: '192.0.2.1' }] }, 'UnsupportedAddress'],
     [{ tls: { frontend: {} } }, 'Invalid'],
-  ])('%j is refused, not ignored', (spec, reason) => {
+  ])('a Gateway with the unsupported field %j is rejected', (spec, reason) => {
     const result = plan([gateway([{}], spec)])
     expect(summary(statusOf(result, 'Gateway main'))).toContain(`Accepted False ${reason}`)
     expect(result.table.size).toBe(0)
   })
 
-  test('HTTPS without a certificate, or with the key of another one, serves no route', async () => {
-    const [{ cert }, { key }] = [await authority.issue(['a']), await authority.issue(['a'])]
+  test('an HTTPS listener without a certificate, or with a mismatched key, serves no route', async () => {
+    const [{ cert }, { key }] = [await ca.issue(['a']), await ca.issue(['a'])]
     const secret = resource('Secret', 'mixed', {
       type: 'kubernetes.io/tls',
       data: { 'tls.crt': btoa(cert), 'tls.key': btoa(key) },
@@ -95,12 +95,12 @@ describe('Gateways', () => {
   test.each([
     ['main', { team: 'a', 'gateway.networking.k8s.io/gateway-name': 'main' }],
     ['n'.repeat(64), { team: 'a' }],
-  ])('the Service of %s has its name as a label, if a label can hold it', (name, labels) => {
+  ])('the Service of the Gateway %s is labeled with that name only if it fits in a label', (name, labels) => {
     const { writes } = plan([gateway([{}], { infrastructure: { labels: { team: 'a' } } }, name)])
     expect(writes.find(({ method }) => method === 'POST')?.body).toHaveProperty('metadata.labels', labels)
   })
 
-  test("only this controller's Services are deleted, and not at once", () => {
+  test("only this controller's orphaned Services are deleted, and only after a delay", () => {
     const services = [SETTINGS.controllerName, 'example.com/other'].map((controller, index) => {
       const service = resource('Service', `s${index}`, { spec: {} })
       service.metadata.annotations = { 'terramirror.dev/controller': controller }
@@ -111,7 +111,7 @@ describe('Gateways', () => {
     ])
   })
 
-  test('if two Services claim one port of the pods, the younger one moves', () => {
+  test('if two Services claim the same pod port, the newer Service gets another port', () => {
     const targetPort = new PodPorts([]).assign('young', 80)
     const services = ['old', 'young'].map((name) =>
       resource('Service', name, { spec: { ports: [{ port: 80, targetPort }] } }),
@@ -127,13 +127,13 @@ describe('Gateways', () => {
     ['Exists', [true, true, false]],
     ['DoesNotExist', [false, false, true]],
     ['Typo', [false, false, false]],
-  ])('the selector operator %s', (operator, expected) => {
+  ])('the label selector operator %s matches the expected labels', (operator, expected) => {
     const selector = { matchExpressions: [{ key: 'team', operator, values: ['a'] }] }
     expect([{ team: 'a' }, { team: 'b' }, {}].map((labels) => matchesSelector(selector, labels))).toEqual(expected)
   })
 })
 
-describe('routes', () => {
+describe('HTTPRoutes', () => {
   const rewrite = { filters: [{ type: 'URLRewrite' }] }
 
   test.each([
@@ -144,7 +144,7 @@ describe('routes', () => {
     ],
     [{ retry: { attempts: 2 } }, 'UnsupportedValue'],
     [{ matches: [{ path: { type: 'RegularExpression', value: '/' } }] }, 'UnsupportedValue'],
-  ])('a rule with %j reaches no backend', (rule, reason) => {
+  ])('an unsupported route rule with %j is rejected and reaches no backend', (rule, reason) => {
     const result = plan([gateway(), route([rule])])
     expect(summary(statusOf(result, 'HTTPRoute route').parents[0])).toContain(`Accepted False ${reason}`)
     expect(statusOf(result, 'Gateway main').listeners[0].attachedRoutes).toBe(0)
@@ -157,7 +157,7 @@ describe('routes', () => {
     ['1s1m', 61_000],
     ['0s', Infinity],
     ['0h0ms', Infinity],
-  ])('the timeout %s is %d ms', (duration, ms) => {
+  ])('the route timeout %s is parsed as %d ms', (duration, ms) => {
     const rules = [{ timeouts: { request: duration } }, { timeouts: { backendRequest: duration } }]
     expect(rulesOf(plan([gateway(), route(rules)])).map(({ timeouts }) => timeouts)).toEqual([
       { requestMs: ms, backendRequestMs: Infinity },
@@ -165,12 +165,12 @@ describe('routes', () => {
     ])
   })
 
-  test('a refused rule takes requests from other routes only if it has a filter', () => {
+  test('an unsupported route rule stays in the routing table only if it has a filter', () => {
     expect(rulesOf(plan([gateway(), route([{ retry: { attempts: 2 } }])]))).toHaveLength(0)
     expect(rulesOf(plan([gateway(), route([rewrite])]))).toHaveLength(1)
   })
 
-  test('a status keeps what others wrote and the time of unchanged conditions, and drops what no longer applies', () => {
+  test('a status update keeps foreign entries and unchanged transition times, and drops stale conditions', () => {
     const [ours] = statusOf(plan([gateway(), route([rewrite, {}])]), 'HTTPRoute route').parents
     expect(summary(ours)).toContain('PartiallyInvalid True UnsupportedValue')
     ours.conditions[0].lastTransitionTime = 'earlier'
@@ -187,12 +187,12 @@ describe('routes', () => {
     expect(next([], parents)).toEqual([foreign])
   })
 
-  test('of equal matches, the older route wins', () => {
+  test('the older route wins if two routes match equally well', () => {
     const routes = [route([{}], 'z'), route([{}], 'a')].reverse()
     expect(rulesOf(plan([gateway(), ...routes])).map((rule) => rule.route)).toEqual(['ns/z', 'ns/a'])
   })
 
-  test('only ready endpoints are used, at the port with the same name', () => {
+  test("a route uses only ready endpoints, at the port whose name matches the Service's port", () => {
     const ports = [
       { name: 'admin', port: 80 },
       { name: 'web', port: 3000 },
@@ -215,7 +215,7 @@ describe('BackendTLSPolicy', () => {
   const conditionsOf = (result: Plan, name: string) =>
     summary(statusOf(result, `BackendTLSPolicy ${name}`).ancestors[0])
 
-  test('one for the port wins over one for the Service, and an older one over a younger one', () => {
+  test('a TLS policy for a port wins over a Service-wide policy, and an older policy over a newer one', () => {
     const port = { sectionName: 'web' }
     const result = plan([
       gateway(),
@@ -239,7 +239,7 @@ describe('BackendTLSPolicy', () => {
     [{ caCertificateRefs: [{ group: '', kind: 'ConfigMap', name: 'a' }] }, 'Accepted False NoValidCACertificate'],
     [{ wellKnownCACertificates: 'example.com/other' }, 'Accepted False Invalid'],
     [{ wellKnownCACertificates: 'System', subjectAltNames: [{}] }, 'Accepted False Invalid'],
-  ])('%j never falls back to plain HTTP', (validation, expected) => {
+  ])('an invalid TLS policy with %j never falls back to plain HTTP', (validation, expected) => {
     const result = plan([gateway(), route(), policy('a', {}, validation)])
     expect(conditionsOf(result, 'a')).toContain(expected)
     expect(rulesOf(result)[0]?.backends).toEqual([{ weight: 1, backend: undefined }])

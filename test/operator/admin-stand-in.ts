@@ -8,46 +8,45 @@ import { getRequestListener } from '@hono/node-server'
 import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 import { AdminRoutes, TOKEN } from './admin-routes.ts'
 
-/** Everything but the routes is known when it starts. */
 export interface StandInOptions {
-  /** Names of the certificate; default those of this machine. */
+  /** The certificate's names. Defaults to those of this machine. */
   readonly names?: string[]
   readonly validity?: { notBefore: Date; notAfter: Date }
   /** Listens on this Unix socket, without TLS, instead of a port. */
   readonly socket?: string
-  /** Leaves its certificate and key in this folder, as `cert.pem` and `key.pem`. */
+  /** Writes the certificate and key to this directory, as `cert.pem` and `key.pem`. */
   readonly keepIn?: string
 }
 
 /**
- * The admin API over real TLS or a Unix socket: for commands that run as processes, and for what they trust. Where
- * neither matters, `MockedAdminApi` does.
+ * A stub admin API over real TLS or a Unix socket, for commands that run as processes and for tests of TLS trust. Other
+ * tests use `MockedAdminApi`.
  */
 export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
   readonly folder: string
   readonly url: string
-  /** The authority behind its certificate. */
+  /** The CA that issued its certificate. */
   readonly caFile: string
   readonly tokenFile: string
   readonly #server: Server
 
-  private constructor(folder: string, server: Server, url: string) {
+  private constructor(directory: string, server: Server, url: string) {
     super()
-    this.folder = folder
+    this.folder = directory
     this.#server = server
     this.url = url
-    this.caFile = join(folder, 'ca.pem')
-    this.tokenFile = join(folder, 'token')
+    this.caFile = join(directory, 'ca.pem')
+    this.tokenFile = join(directory, 'token')
     server.on('request', getRequestListener(this.respond, { overrideGlobalObjects: false }))
   }
 
   static async start(options: StandInOptions = {}): Promise<AdminStandIn> {
     const { names = ['localhost', '127.0.0.1'], validity, socket, keepIn } = options
-    const folder = await mkdtemp(join(tmpdir(), 'admin-stand-in-'))
-    const authority = await createTestAuthority()
-    await writeFile(join(folder, 'ca.pem'), authority.caPem)
-    await writeFile(join(folder, 'token'), `${TOKEN}\n`)
-    const identity = await authority.issue(names, validity)
+    const directory = await mkdtemp(join(tmpdir(), 'admin-stand-in-'))
+    const ca = await createTestAuthority()
+    await writeFile(join(directory, 'ca.pem'), ca.caPem)
+    await writeFile(join(directory, 'token'), `${TOKEN}\n`)
+    const identity = await ca.issue(names, validity)
     if (keepIn !== undefined) {
       await writeFile(join(keepIn, 'cert.pem'), identity.cert)
       await writeFile(join(keepIn, 'key.pem'), identity.key)
@@ -55,7 +54,7 @@ export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
     const server = socket === undefined ? createHttpsServer(identity) : createHttpServer()
     await new Promise<void>((resolve) => server.listen(socket ?? 0, resolve))
     const url = socket === undefined ? `https://localhost:${(server.address() as AddressInfo).port}/` : `unix:${socket}`
-    return new AdminStandIn(folder, server, url)
+    return new AdminStandIn(directory, server, url)
   }
 
   /** Options by which a command finds and trusts it. */

@@ -4,7 +4,7 @@ import { formatItem, parseItem } from '../../src/operator/item.ts'
 const aws = { kind: 'provider', path: ['hashicorp', 'aws'] }
 const vpc = { kind: 'module', path: ['terraform-aws-modules', 'vpc', 'aws'] }
 
-describe('what names an item', () => {
+describe('parseItemArgument', () => {
   test.each([
     [['hashicorp/aws'], aws],
     [['HashiCorp/AWS'], aws],
@@ -18,8 +18,8 @@ describe('what names an item', () => {
     [['localhost:8443/hashicorp/aws'], { ...aws, origin: 'localhost:8443' }],
     [['terraform-aws-modules/vpc/aws', '5.1.0'], { ...vpc, version: '5.1.0' }],
     [['registry.terraform.io/terraform-aws-modules/vpc/aws'], { ...vpc, origin: 'registry.terraform.io' }],
-  ])('%j', (words, item) => {
-    expect(parseItem(words)).toEqual(item)
+  ])('parses the item arguments %j', (args, item) => {
+    expect(parseItem(args)).toEqual(item)
   })
 
   test.each([
@@ -30,8 +30,8 @@ describe('what names an item', () => {
     [['1.2.3.4/hashicorp/aws'], 'not a host name'],
     [['terraform-aws-modules/vpc/aws', '5.1.0', 'linux_amd64'], 'modules have no platforms'],
     [['hashicorp/aws', '1.0.0', 'linux_amd64', 'more'], 'got 4 arguments'],
-  ])('%j is wrong use', (words, reason) => {
-    expect(() => parseItem(words)).toThrow(
+  ])('rejects the item arguments %j as a usage error', (args, reason) => {
+    expect(() => parseItem(args)).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),
     )
   })
@@ -40,7 +40,7 @@ describe('what names an item', () => {
     'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64',
     'hashicorp/aws 5.100.0',
     'acme.example/a/b/c 1.0.0',
-  ])('%s is printed as it was read', (text) => {
+  ])('the item name %s is unchanged after parsing and formatting', (text) => {
     expect(formatItem(parseItem([text]))).toBe(text)
   })
 })

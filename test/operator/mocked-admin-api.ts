@@ -3,7 +3,7 @@ import { http } from 'msw'
 import { setupServer } from 'msw/node'
 import { AdminRoutes, TOKEN } from './admin-routes.ts'
 
-/** The admin API for commands that run in this process: their requests are answered before they reach a socket. */
+/** The admin API for commands that run in this process. Requests are intercepted before they reach a socket. */
 export class MockedAdminApi extends AdminRoutes implements Disposable {
   readonly url = 'https://mirror.example/'
   /** Options by which a command finds it. */
@@ -13,7 +13,7 @@ export class MockedAdminApi extends AdminRoutes implements Disposable {
   constructor() {
     super()
     this.#server.listen({ onUnhandledFrame: 'error' })
-    // Else `import { request } from 'node:https'` stays the real one.
+    // Otherwise `import { request } from 'node:https'` would keep the real function.
     syncBuiltinESMExports()
   }
 

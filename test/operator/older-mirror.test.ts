@@ -19,24 +19,24 @@ afterEach(() => api[Symbol.dispose]())
 const run = (...args: string[]) => runCommand([...args, ...api.options])
 const TOO_OLD = { code: 1, stderr: expect.stringContaining('is too old') }
 
-/** A route as the first release has it: it rejects all other parameters, in these words. */
-function knowOnly(route: string, known: string, answer: RouteAnswer): void {
+/** Stubs a route of the first release, which rejects unknown parameters with this exact message. */
+function stubOldRoute(route: string, known: string, response: RouteAnswer): void {
   api.route(route, ({ query, body }) => {
     const problems = Object.entries({ query, body }).flatMap(([part, values]) =>
       Object.keys(values ?? {}).flatMap((key) => (known.split(' ').includes(key) ? [] : `${part}.${key}: unknown`)),
     )
-    const refusal = { ...Object(problem('REQUEST_INVALID', 'the request is not valid')), problems }
-    return problems.length === 0 ? answer : { status: 400, body: refusal }
+    const rejection = { ...Object(problem('REQUEST_INVALID', 'the request is not valid')), problems }
+    return problems.length === 0 ? response : { status: 400, body: rejection }
   })
 }
 
-function answerPackages(): void {
+function stubPackages(): void {
   const items = [{ version: '5.1.0' }, { version: '5.2.0' }, { version: '5.2.0', platform: 'darwin_arm64' }]
-  knowOnly('GET packages', 'origin namespace type limit', { body: { items: items.map(cachedPackage), next: null } })
+  stubOldRoute('GET packages', 'origin namespace type limit', { body: { items: items.map(cachedPackage), next: null } })
 }
 
-test('show and purge take only the named version and platform', async () => {
-  answerPackages()
+test('show and purge filter by version and platform themselves if an older mirror cannot', async () => {
+  stubPackages()
   const shown = await run('show', 'hashicorp/aws', '5.2.0', 'linux_amd64', '--json')
   expect(JSON.parse(shown.stdout).items).toMatchObject([{ version: '5.2.0', platform: 'linux_amd64' }])
   const path = 'packages/registry.terraform.io/hashicorp/aws/5.1.0'
@@ -46,8 +46,8 @@ test('show and purge take only the named version and platform', async () => {
   expect(api.seen.filter(({ method }) => method === 'DELETE')).toMatchObject([{ path }])
 })
 
-test('an option that it does not know is not blamed on the user', async () => {
-  answerPackages()
+test('an option that an older mirror lacks is reported as "too old", not as a usage error', async () => {
+  stubPackages()
   expect(await run('show', 'hashicorp/aws', '5.2.0', '--fleet')).toMatchObject(TOO_OLD)
 })
 
@@ -56,7 +56,7 @@ test.each([
   'not a provider address: "registry.terraform.io/git::https://a.example/b"',
   'the record git-bundles/a.example/b belongs to no export',
   'body: needs a Content-Length',
-])('its words for a feature that it lacks are recognized: %s', async (text) => {
+])("an older mirror's error is recognized as a missing feature: %s", async (text) => {
   api.route('GET stats', () => ({ status: 400, body: problem('REQUEST_INVALID', text) }))
   expect(await run('stats')).toMatchObject(TOO_OLD)
 })
@@ -65,38 +65,43 @@ test.each([
   ['main.tf', [], { code: 0 }],
   ['main.tf', ['--strict'], TOO_OLD],
   ...['.terraform.lock.hcl', 'a.tofu', 'a.tftest.hcl', 'a.tfcomponent.hcl'].map((name) => [name, [], TOO_OLD]),
-] as [string, string[], object][])('warm does not let it skip %s %j without a word', async (name, options, result) => {
-  await using folder = await makeTempFolder()
-  for (const each of ['main.tf', name]) await writeFile(join(folder.path, each), '')
-  const plan = { items: [], bytes: 0, unknownSizes: 0 }
-  knowOnly('POST warm', 'providers modules lockFiles configuration platforms followModules dryRun', { body: plan })
-  expect(await run('warm', folder.path, '--dry-run', ...options)).toMatchObject(result)
-})
+] as [string, string[], object][])(
+  'warm fails only if an older mirror would silently skip something: %s %j',
+  async (name, options, result) => {
+    await using tempDir = await makeTempFolder()
+    for (const each of ['main.tf', name]) await writeFile(join(tempDir.path, each), '')
+    const plan = { items: [], bytes: 0, unknownSizes: 0 }
+    stubOldRoute('POST warm', 'providers modules lockFiles configuration platforms followModules dryRun', {
+      body: plan,
+    })
+    expect(await run('warm', tempDir.path, '--dry-run', ...options)).toMatchObject(result)
+  },
+)
 
-test('warm does not let it ignore -var', async () => {
-  await using folder = await makeTempFolder()
-  await writeFile(join(folder.path, 'main.tf'), '')
-  await run('warm', folder.path, '--env', 'TF_CLI_ARGS=-var a=1')
+test('warm flags -var arguments in its request, so that an older mirror cannot ignore them', async () => {
+  await using tempDir = await makeTempFolder()
+  await writeFile(join(tempDir.path, 'main.tf'), '')
+  await run('warm', tempDir.path, '--env', 'TF_CLI_ARGS=-var a=1')
   expect(api.seen).toMatchObject([{ body: { checkout: { hasArguments: true } } }])
 })
 
-test('import does not let it ignore a signature', async () => {
-  await using folder = await makeTempFolder()
-  const file = join(folder.path, 'mirror.tar')
+test('import does not let an older mirror silently ignore a signature', async () => {
+  await using tempDir = await makeTempFolder()
+  const file = join(tempDir.path, 'mirror.tar')
   const { privateKey } = await generateKey({ userIDs: { name: 'Transfers' }, format: 'object' })
   const message = await createMessage({ binary: Buffer.from('{}') })
   await writeFile(file, '{}')
   await writeFile(`${file}.asc`, await sign({ message, signingKeys: privateKey, detached: true }))
-  knowOnly('POST import', '', { body: { items: [], next: null } })
+  stubOldRoute('POST import', '', { body: { items: [], next: null } })
   api.route('GET stats', () => ({ body: statistics }))
   expect(await run('import', file, '--signature', `${file}.asc`)).toMatchObject(TOO_OLD)
   expect(await run('import', file)).toMatchObject({ code: 0, stderr: expect.stringContaining('not verifying') })
 })
 
-test('export does not pass off one replica as the fleet', async () => {
-  await using folder = await makeTempFolder()
-  const file = join(folder.path, 'mirror.tar')
-  knowOnly('GET export', 'prefix', { body: 'tar', headers: { 'terramirror-items': '1' } })
+test('export requires --replica if an older mirror cannot export its whole fleet', async () => {
+  await using tempDir = await makeTempFolder()
+  const file = join(tempDir.path, 'mirror.tar')
+  stubOldRoute('GET export', 'prefix', { body: 'tar', headers: { 'terramirror-items': '1' } })
   let replica: string | undefined = 'a'
   api.route('GET stats', () => ({ body: { ...statistics, replica } }))
   expect(await run('export', file)).toMatchObject(TOO_OLD)

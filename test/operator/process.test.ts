@@ -31,7 +31,7 @@ beforeAll(async () => {
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
-/** Runs a shell line in which `terramirror` is the program, `$options` are those for the stand-in. */
+/** Runs a shell line in which `terramirror` is the program, and `$options` point it at the stub server. */
 async function shell(line: string): Promise<{ code: number; stdout: string; stderr: string }> {
   const env = { ...PROCESS_ENV, options: api.options.join(' ') }
   const child = spawn('sh', ['-c', `terramirror() { ${QUOTED_PROGRAM} "$@"; }; ${line}`], {
@@ -43,24 +43,24 @@ async function shell(line: string): Promise<{ code: number; stdout: string; stde
 }
 
 describe('standard output', () => {
-  test.each(['', '--json'])('may be left early: list --all %s | head', async (json) => {
+  test.each(['', '--json'])('"list --all %s | head" exits with 0 when the pipe closes early', async (json) => {
     const file = join(api.folder, 'code')
     const { stdout, stderr } = await shell(`(terramirror list --all ${json} $options; echo $? > ${file}) | head -n 2`)
     expect(stdout.split('\n')).toHaveLength(3)
     expect([stderr, await readFile(file, 'utf8')]).toEqual(['', '0\n'])
   })
 
-  test('that cannot be written is a failure', async () => {
+  test('a command fails if it cannot write to standard output', async () => {
     const { code, stderr } = await shell('terramirror list $options > /dev/full')
     expect([code, stderr]).toEqual([1, expect.stringContaining('cannot write the output (ENOSPC)')])
   })
 
-  test('gets only the tar of an export, also under the name /dev/stdout', async () => {
+  test('"export /dev/stdout" writes only the tar to standard output', async () => {
     api.route('GET export', () => ({ body: 'a tar', headers: { 'terramirror-items': '1' } }))
     expect((await shell('terramirror export /dev/stdout --quiet $options | cat')).stdout).toBe('"a tar"')
   })
 
-  test('that does not take an export is told in words', async () => {
+  test('export prints a one-line error if it cannot write to standard output', async () => {
     api.route('GET export', () => ({ body: 'a tar' }))
     const { code, stderr } = await shell('terramirror export - --quiet $options > /dev/full')
     expect([code, stderr]).toEqual([1, expect.stringMatching(/^terramirror: cannot write to standard output: .*\n$/)])
@@ -78,14 +78,14 @@ describe('the exit code', () => {
     ['jobs show', 2],
     ['purge hashicorp/aws $options', 2],
     ['lst', 2],
-  ])('of %s is %d', async (line, expected) => {
+  ])('"terramirror %s" exits with %d, without a stack trace', async (line, expected) => {
     const { code, stderr } = await shell(`terramirror ${line}`)
     expect(code, stderr).toBe(expected)
     expect(stderr).not.toMatch(/^ +at /m)
   })
 })
 
-test('SIGTERM, as a CI system sends it, cancels the job and says so in plain lines', async () => {
+test('SIGTERM cancels the running job, and reports that without escape sequences', async () => {
   let isCancelled = false
   api.answer('POST warm', WarmStarted, job(), 202)
   api.route('GET jobs/job-1/events', async function* () {
@@ -110,7 +110,7 @@ test('SIGTERM, as a CI system sends it, cancels the job and says so in plain lin
   expect(stderr).not.toContain('\u001b')
 })
 
-test('no command loads the server, and help loads no command', async () => {
+test('"list" loads no server code, and --help loads no command code', async () => {
   const watch =
     'import { registerHooks } from "node:module"; registerHooks({ load: (url, context, next) => { console.error(url); return next(url, context) } })'
   const loads = async (...args: string[]) => {

@@ -17,7 +17,6 @@ export interface TerminalRun extends AsyncDisposable {
   waitFor(pattern: RegExp): Promise<void>
   /** Types; `\u0003` is Ctrl-C. */
   type(text: string): void
-  /** How it exited. */
   readonly exitCode: Promise<number>
 }
 

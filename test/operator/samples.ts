@@ -1,7 +1,6 @@
 import type { Job, JobItem } from '../../src/admin-api/jobs.ts'
 import type { CachedModule, CachedPackage } from '../../src/admin-api/stock.ts'
 
-/** Some moment, as the API writes it. */
 export const TIME = '2026-11-30T10:00:00.000Z'
 
 /** A package of `hashicorp/aws`, as the API gives it. */
@@ -62,7 +61,7 @@ export function cachedModule(changes: Partial<CachedModule> = {}): CachedModule 
   }
 }
 
-/** A job that was started and of which nothing is known yet. */
+/** A job that has just started. */
 export function job(changes: Partial<Job> = {}): Job {
   return {
     id: 'job-1',
@@ -76,7 +75,7 @@ export function job(changes: Partial<Job> = {}): Job {
   }
 }
 
-/** The same at its end; `outcomes` counts. */
+/** `outcomes` has the number of items for each outcome. */
 export function finishedJob(outcomes: Partial<Job['outcomes']>, changes: Partial<Job> = {}): Job {
   const all = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0, ...outcomes }
   const total = Object.values(all).reduce((sum, count) => sum + count, 0)
@@ -89,7 +88,6 @@ export function finishedJob(outcomes: Partial<Job['outcomes']>, changes: Partial
   })
 }
 
-/** Something of a job that could not be had. */
 export function badItem(changes: Partial<JobItem> = {}): JobItem {
   return {
     item: 'registry.terraform.io/acme/widget 1.0.0 linux_amd64',

@@ -5,7 +5,7 @@ const UNITS = [
   { ms: 1000, name: 's' },
 ] as const
 
-/** How long ago a moment of the API was, in its largest unit: `3 d ago`, `now`; `never` for null. `now` in milliseconds. */
+/** Formats an API timestamp in its largest unit: `3 d ago`, `now`, or `never` for null. `now` is in milliseconds. */
 export function formatAge(time: string | null, now = Date.now()): string {
   if (time === null) return 'never'
   const passed = now - Date.parse(time)
@@ -16,7 +16,7 @@ export function formatAge(time: string | null, now = Date.now()): string {
   return passed < 0 ? `in ${amount}` : `${amount} ago`
 }
 
-/** A time span in seconds for people: `48 s`, `3 min 20 s`, `2 h 5 min`. */
+/** Formats a duration: `48 s`, `3 min 20 s`, `2 h 5 min`. */
 export function formatSeconds(seconds: number): string {
   const whole = Math.ceil(seconds)
   if (whole < 60) return `${whole} s`

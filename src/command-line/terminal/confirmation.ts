@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline/promises'
 import { wrongUse } from '../command-error.ts'
 import { printable } from './printable.ts'
 
-/** @throws CommandError wrong use, where there is no terminal to ask on */
+/** @throws CommandError (usage) if there is no terminal */
 export function assertCanAsk(): void {
   if (process.stdin.isTTY && process.stderr.isTTY) return
   throw wrongUse('cannot ask for confirmation without a terminal; add --yes')
@@ -12,7 +12,7 @@ export function assertCanAsk(): void {
 export async function confirm(question: string): Promise<boolean> {
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
   try {
-    // Ctrl-D and Ctrl-C are no yes: the prompt then never resolves.
+    // Ctrl-D and Ctrl-C count as no. They close the terminal, and the prompt never resolves.
     const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')))
     const answer = await Promise.race([terminal.question(`${printable(question)} [y/N] `), closed])
     return /^y(es)?$/i.test(answer.trim())

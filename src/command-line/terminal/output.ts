@@ -4,7 +4,7 @@ import { printable } from './printable.ts'
 
 const NOTICE_AFTER_MS = 5_000
 
-/** What stands out in a command's output: marks at the start of a line, and the titles of a table. */
+/** The highlighted parts of a command's output: status markers at the start of a line, and table headers. */
 const STYLES = [
   { pattern: /^(?:WRONG|!|failed|refused|notPublished)(?= )/gm, style: 'red' },
   { pattern: /^warning(?= )/gm, style: 'yellow' },
@@ -13,14 +13,14 @@ const STYLES = [
 ] as const
 
 /**
- * Writes text to standard output and waits until it is taken. A reader that has gone (`| head`) ends the command with exit code 0.
- * @throws CommandError with exit code 0 then, with 1 if it cannot be written for another reason
+ * Writes text to standard output and waits for the write to finish.
+ * @throws CommandError with exit code 0 if the pipe was closed (`| head`), or 1 for any other write error
  */
 export function print(text: string): Promise<void> {
   return printRaw(colorize(printable(text)))
 }
 
-/** Writes a value to standard output as JSON for programs, one line. Waits and throws as {@link print}. */
+/** Writes a value to standard output as one line of JSON. Waits and throws like {@link print}. */
 export function printJson(value: unknown): Promise<void> {
   return printRaw(`${JSON.stringify(value)}\n`)
 }
@@ -31,20 +31,20 @@ export function note(text: string): void {
   process.stderr.write(lines.map((line) => `terramirror: ${line}\n`).join(''))
 }
 
-/** Writes text that is safe to show as it is. Waits and throws as {@link print}. */
+/** Writes text that is already safe to display. Waits and throws like {@link print}. */
 export function printRaw(text: string): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(text, (error) => {
       if (error === undefined || error === null) return resolve()
       const { code } = error as NodeJS.ErrnoException
-      const isGone = code === 'EPIPE' || code === 'ERR_STREAM_DESTROYED'
-      const message = isGone ? 'the output pipe was closed' : `cannot write the output (${code ?? error.message})`
-      reject(new CommandError(message, { exitCode: isGone ? 0 : 1, cause: error }))
+      const isPipeClosed = code === 'EPIPE' || code === 'ERR_STREAM_DESTROYED'
+      const message = isPipeClosed ? 'the output pipe was closed' : `cannot write the output (${code ?? error.message})`
+      reject(new CommandError(message, { exitCode: isPipeClosed ? 0 : 1, cause: error }))
     })
   })
 }
 
-/** Colors text for standard output, where that is a terminal that shows colors, and `NO_COLOR` is not set. */
+/** Colors the text if standard output is a color terminal and `NO_COLOR` is not set. */
 function colorize(text: string): string {
   const { stdout } = process
   return STYLES.reduce(

@@ -3,18 +3,18 @@ import { formatSeconds } from './age.ts'
 
 const BAR_WIDTH = 30
 
-interface Bytes {
+interface ByteProgress {
   readonly bytes: number
   readonly totalBytes: number | null
 }
 
-/** `1.2 GB of 3.4 GB`, or without the whole where it is not known. */
-export function formatBytes({ bytes, totalBytes }: Bytes): string {
+/** `1.2 GB of 3.4 GB`, or only `1.2 GB` if the total is unknown. */
+export function formatBytes({ bytes, totalBytes }: ByteProgress): string {
   return totalBytes === null ? prettyBytes(bytes) : `${prettyBytes(bytes)} of ${prettyBytes(totalBytes)}`
 }
 
-/** `45 MB/s, 48 s left`; as much of it as can be told, perhaps nothing. */
-export function formatPace({ bytes, totalBytes }: Bytes, perSecond: number | undefined): string {
+/** `45 MB/s, 48 s left`. Unknown parts are omitted, so the result may be empty. */
+export function formatPace({ bytes, totalBytes }: ByteProgress, perSecond: number | undefined): string {
   if (perSecond === undefined || perSecond <= 0) return ''
   const rate = `${prettyBytes(Math.round(perSecond))}/s`
   const left = totalBytes === null ? 0 : (totalBytes - bytes) / perSecond

@@ -1,11 +1,11 @@
 export interface Column<Row> {
   readonly title: string
-  /** Numbers stand at the right. */
+  /** For numbers. */
   readonly align?: 'right'
   readonly cell: (row: Row) => string
 }
 
-/** Text in columns, which come page by page: they grow wider with what comes, and never narrower. */
+/** A table that is printed page by page. Columns widen to fit new rows, and never shrink. */
 export class Table<Row> {
   readonly #columns: readonly Column<Row>[]
   readonly #widths: number[]
@@ -16,13 +16,13 @@ export class Table<Row> {
     this.#widths = columns.map(({ title }) => title.length)
   }
 
-  /** The lines of these rows; before the first ones, the line of titles. Empty for no rows. */
+  /** Formats these rows, with the header before the table's first row. Returns an empty string for no rows. */
   format(rows: readonly Row[]): string {
     if (rows.length === 0) return ''
     const lines = rows.map((row) => this.#columns.map(({ cell }) => cell(row).replaceAll('\n', ' ')))
     for (const cells of lines) {
       for (const [index, cell] of cells.entries()) {
-        this.#widths[index] = Math.max(this.#widths[index] ?? 0, lengthOf(cell))
+        this.#widths[index] = Math.max(this.#widths[index] ?? 0, countCodePoints(cell))
       }
     }
     if (!this.#hasTitles) lines.unshift(this.#columns.map(({ title }) => title))
@@ -32,13 +32,13 @@ export class Table<Row> {
 
   #formatLine(cells: readonly string[]): string {
     const padded = cells.map((cell, index) => {
-      const space = ' '.repeat(Math.max(0, (this.#widths[index] ?? 0) - lengthOf(cell)))
+      const space = ' '.repeat(Math.max(0, (this.#widths[index] ?? 0) - countCodePoints(cell)))
       return this.#columns[index]?.align === 'right' ? space + cell : cell + space
     })
     return padded.join('  ').trimEnd()
   }
 }
 
-function lengthOf(text: string): number {
+function countCodePoints(text: string): number {
   return Array.from(text).length
 }

@@ -23,15 +23,15 @@ interface AccessContext extends CheckContext {
 }
 
 /** The checks of tokens, identities and policies. They report nothing where none of those exist. */
-export function createAccessChecks(subject: AccessSubject, common: CheckContext): Check[] {
+export function createAccessChecks(inputs: AccessSubject, common: CheckContext): Check[] {
   let identities: Promise<readonly CheckedIdentity[]> | undefined
   const context = { ...common, identities: () => (identities ??= checkIssuers(common)) }
   return [
     { name: 'policies', run: async () => checkPolicies(context) },
     { name: 'tokens', run: async () => checkExpiry(context) },
-    { name: 'identities', run: () => checkByConfiguration(subject, context) },
-    { name: 'token', run: (signal) => tryGivenToken(subject, context, signal) },
-    { name: 'client file', run: (signal) => tryRoutes(subject.routes, context, signal) },
+    { name: 'identities', run: () => checkByConfiguration(inputs, context) },
+    { name: 'token', run: (signal) => tryGivenToken(inputs, context, signal) },
+    { name: 'client file', run: (signal) => tryRoutes(inputs.routes, context, signal) },
   ]
 }
 
@@ -39,18 +39,18 @@ async function checkByConfiguration({ given, routes }: AccessSubject, context: A
   const identities = await context.identities()
   const all = [given, ...routes.map(({ token }) => token)].filter((token) => token !== undefined)
   const tokens = uniqueBy(all, ({ value, isInPath }) => `${value} ${isInPath}`)
-  const judged = await Promise.all(tokens.map((token) => judgeToken(token, identities, context)))
-  return [...identities.map(({ finding }) => finding), ...judged.flat()]
+  const tokenFindings = await Promise.all(tokens.map((token) => judgeToken(token, identities, context)))
+  return [...identities.map(({ finding }) => finding), ...tokenFindings.flat()]
 }
 
-async function tryGivenToken(subject: AccessSubject, context: AccessContext, signal: AbortSignal): Promise<Finding[]> {
-  const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = subject
+async function tryGivenToken(inputs: AccessSubject, context: AccessContext, signal: AbortSignal): Promise<Finding[]> {
+  const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = inputs
   if (token === undefined) return []
-  const about = findingsAbout(`token of ${token.source}`)
+  const report = findingsAbout(`token of ${token.source}`)
   const mode = mirror && (await findAuthMode(mirror, signal))
   if (!mirror || !mode)
-    return [about.skipped("it was not tested against a running mirror; pass the mirror's URL with --base-url")]
-  if (mode === 'none') return [about.skipped(`${mirror.href} does not require a token`)]
+    return [report.skipped("it was not tested against a running mirror; pass the mirror's URL with --base-url")]
+  if (mode === 'none') return [report.skipped(`${mirror.href} does not require a token`)]
   return [await tryToken({ mirror, mode, token }, context, signal)]
 }
 
@@ -81,6 +81,6 @@ async function tryToken(attempt: Attempt, context: AccessContext, signal: AbortS
   )
 }
 
-function uniqueBy<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[] {
-  return [...Map.groupBy(items, keyOf).values()].flatMap((group) => group.slice(0, 1))
+function uniqueBy<Item>(items: readonly Item[], getKey: (item: Item) => string): Item[] {
+  return [...Map.groupBy(items, getKey).values()].flatMap((group) => group.slice(0, 1))
 }

@@ -6,9 +6,9 @@ import { type Finding, findingsAbout } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
 import { readUrlToken, withoutCredentials } from './url-credentials.ts'
 
-const about = findingsAbout('client file')
+const report = findingsAbout('client file')
 
-/** One way from a client to a mirror: a `network_mirror` or a service of a `host` block. */
+/** A `network_mirror`, or a service of a `host` block, that points a client at a mirror. */
 export interface ClientRoute {
   /** The base URL, without credentials. */
   readonly mirror: URL
@@ -45,12 +45,12 @@ export function findRoutes(file: ClientFile): ClientRoute[] {
   ]
 }
 
-/** Credentials that do not reach the mirror, and tokens of the mirror that reach somebody else. */
+/** Reports credentials that are not sent to the mirror, and mirror tokens that are sent to another host. */
 export function judgeCredentials(file: ClientFile): Finding[] {
   const { origins, auth } = file.context.config
   const routes = findRoutes(file)
   const digests = Object.values(auth?.tokens ?? {}).map(({ sha256 }) => sha256)
-  const isOfMirror = (value: string) =>
+  const isMirrorToken = (value: string) =>
     value.startsWith('tmr_') ||
     digests.includes(hash('sha256', value)) ||
     routes.some(({ token }) => auth !== undefined && token?.value === value && !token.isUnderOrigin)
@@ -62,12 +62,12 @@ export function judgeCredentials(file: ClientFile): Finding[] {
       // Terragrunt's provider cache needs this label in addition.
       if (stored.some((each) => each.host === withPort.host)) return []
       const text = `${source}: the credentials of ${host} are not sent to ${withPort.host}: the label lacks the port`
-      return [about.warning(text, `Write credentials "${withPort.host}".`)]
+      return [report.warning(text, `Write credentials "${withPort.host}".`)]
     }
-    if (findOriginKey(Object.keys(origins), host) === undefined || !isOfMirror(value)) return []
+    if (findOriginKey(Object.keys(origins), host) === undefined || !isMirrorToken(value)) return []
     const text = `${source}: a token of the mirror is sent to ${host}, because no host block routes that name to the mirror`
     const remedy = 'Revoke the token. To get both blocks, run: terramirror client-config --token --protocol host.'
-    return [about.problem(text, remedy)]
+    return [report.problem(text, remedy)]
   })
 }
 

@@ -15,7 +15,7 @@ export interface ClientToken {
   readonly isUnderOrigin?: boolean
 }
 
-/** The token of `--token-file`, else that of the environment; a finding if it is unusable. */
+/** Reads the token from `--token-file`, or else from the environment. Returns a finding if it is unusable. */
 export async function readGivenToken(
   file: string | undefined,
   cwd: string,
@@ -23,14 +23,14 @@ export async function readGivenToken(
 ): Promise<ClientToken | Finding | undefined> {
   const source = file ?? TOKEN_VARIABLE
   const read = file === undefined ? { text: env[TOKEN_VARIABLE] ?? '' } : await loadText(resolve(cwd, file))
-  const about = findingsAbout('token')
-  // The name stays out of the text, because people give the token itself by mistake.
+  const report = findingsAbout('token')
+  // The message omits the file name, because people pass the token itself by mistake.
   if ('problem' in read)
-    return about.problem(`the file of --token-file ${read.problem}`, 'Pass a file that contains the token.')
+    return report.problem(`the file of --token-file ${read.problem}`, 'Pass a file that contains the token.')
   const value = read.text.trim()
   if (isBearerToken(value)) return { value, source }
   if (value === '' && file === undefined) return undefined
-  return about.problem(
+  return report.problem(
     `${source} does not contain just one token`,
     'Store the token alone, without quotes or "Bearer".',
   )

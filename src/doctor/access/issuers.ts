@@ -20,7 +20,7 @@ export interface CheckedIdentity {
   readonly finding: Finding
 }
 
-/** Loads the keys of each identity as the mirror does. Connects to nobody if it is sealed, or with `--offline`. */
+/** Loads each identity's keys as the mirror does. Makes no connections for a sealed mirror or with `--offline`. */
 export async function checkIssuers(context: CheckContext): Promise<CheckedIdentity[]> {
   const { config, isOffline, log, now } = context
   const identities = config.auth?.identities ?? []
@@ -32,29 +32,29 @@ export async function checkIssuers(context: CheckContext): Promise<CheckedIdenti
 
 async function checkIssuer(config: IdentityConfig, issuers: Issuers, context: CheckContext): Promise<CheckedIdentity> {
   const { name, issuer, keys: file } = config
-  const about = findingsAbout(`identity ${name}`)
+  const report = findingsAbout(`identity ${name}`)
   const all = context.config.auth?.identities ?? []
   const stored = file === undefined ? await issuers.findStoredKeys(config, all) : undefined
   const fallBack = (finding: Finding) => ({ config, keys: stored, finding })
-  const complain = (text: string, remedy: string) =>
+  const reportUnavailable = (text: string, remedy: string) =>
     fallBack(
-      stored ? about.warning(`${text}; keys from an earlier fetch stay in use`, remedy) : about.problem(text, remedy),
+      stored ? report.warning(`${text}; keys from an earlier fetch stay in use`, remedy) : report.problem(text, remedy),
     )
   if (file === undefined && context.config.mode === 'sealed') {
-    if (context.otherUser !== undefined) return fallBack(about.closed(context.config.stateDir, context.otherUser))
-    return complain(`a sealed mirror does not fetch the keys of ${issuer}`, USE_FILE)
+    if (context.otherUser !== undefined) return fallBack(report.closed(context.config.stateDir, context.otherUser))
+    return reportUnavailable(`a sealed mirror does not fetch the keys of ${issuer}`, USE_FILE)
   }
-  if (file === undefined && context.isOffline) return fallBack(about.skipped('no issuer is contacted (--offline)'))
+  if (file === undefined && context.isOffline) return fallBack(report.skipped('no issuer is contacted (--offline)'))
   try {
     const keys = await issuers.loadKeys(config, all)
     const { length } = keys.keys
-    return { config, keys, finding: about.ok(`${file ?? issuer} has ${pluralize(length, 'key')}`) }
+    return { config, keys, finding: report.ok(`${file ?? issuer} has ${pluralize(length, 'key')}`) }
   } catch (error) {
     if (!(error instanceof Error)) throw error
     if (isMirrorError(error) && error.is('CONFIGURATION')) {
-      return fallBack(about.problem(error.message, 'Correct it: the mirror does not start with it.'))
+      return fallBack(report.problem(error.message, 'Correct it: the mirror does not start with it.'))
     }
-    return complain(`the keys of ${issuer} cannot be fetched: ${error.message}`, CHECK_CONNECTION)
+    return reportUnavailable(`the keys of ${issuer} cannot be fetched: ${error.message}`, CHECK_CONNECTION)
   }
 }
 

@@ -11,7 +11,7 @@ import type { CheckContext } from '../check-context.ts'
 import type { Finding, FindingsAbout } from '../finding.ts'
 import type { CheckedIdentity } from './issuers.ts'
 
-/** What the configuration says about a token, and the entry of `auth` whose policy applies to it. */
+/** The result of checking a token against the configuration, and the `auth` entry whose policy applies. */
 export interface TokenMatch {
   readonly finding: Finding
   readonly account?: { readonly policy?: string }
@@ -20,20 +20,20 @@ export interface TokenMatch {
 }
 
 /**
- * Which identity a JWT matches, or why none. Undefined if the token is not a JWT. Claims are compared first, so that a
- * token that has expired on its way to the operator still tells what its job would see.
+ * Reports which identity a JWT matches, or why none does. Returns undefined if the token is not a JWT. Claims are
+ * compared first, so a token that expired on its way to the operator still shows what its job would see.
  */
 export async function matchJwt(
   token: string,
   identities: readonly CheckedIdentity[],
   { config, now }: CheckContext,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Promise<TokenMatch | undefined> {
   const claims = attempt(() => decodeJwt(token))
   if (claims === undefined) return undefined
   if (token.length >= MAX_HEADER_BYTES.withJwts) {
     const text = `the JWT has ${token.length} bytes, but request headers are limited to ${MAX_HEADER_BYTES.withJwts}`
-    return { finding: about.problem(text, 'Have the issuer include fewer groups or roles.') }
+    return { finding: report.problem(text, 'Have the issuer include fewer groups or roles.') }
   }
   const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
   const decision = await new Identities(identities.map(withLoadedKeys), parts).decide(token)
@@ -47,23 +47,23 @@ export async function matchJwt(
     const text = `the JWT matches no identity: ${reasons.join('; ') || 'none is configured'}`
     return {
       isRejected,
-      finding: about.problem(text, 'Correct auth.identities, or the token that the job requests from its issuer.'),
+      finding: report.problem(text, 'Correct auth.identities, or the token that the job requests from its issuer.'),
     }
   }
   const { config: account, keys } = match
-  const text = `the claims of ${show(claims.sub)} ${findMismatches(account, claims).length === 0 ? 'match' : 'may match'} the identity ${account.name}`
-  if (keys === undefined) return { account, finding: about.skipped(`${text}; without keys, the JWT was not verified`) }
-  if (decision.result === 'yes') return { account, finding: about.ok(`${text}, and the JWT is valid`) }
+  const text = `the claims of ${formatClaim(claims.sub)} ${findMismatches(account, claims).length === 0 ? 'match' : 'may match'} the identity ${account.name}`
+  if (keys === undefined) return { account, finding: report.skipped(`${text}; without keys, the JWT was not verified`) }
+  if (decision.result === 'yes') return { account, finding: report.ok(`${text}, and the JWT is valid`) }
   const error: MirrorError = decision.error
   const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
   const remedy = reason.includes(CLAIM_LEFT_OUT)
     ? 'Have the issuer include the claim, or require another one, such as an app role.'
     : "Get a new JWT; check the clock and the issuer's keys."
-  const finding = about.problem(`${text}, but ${reason}`, remedy)
+  const finding = report.problem(`${text}, but ${reason}`, remedy)
   return error.is('TOKEN_EXPIRED') ? { account, finding } : { isRejected, finding }
 }
 
-/** Contacts no issuer again. */
+/** Reuses the loaded keys, so that the issuer is not contacted again. */
 function withLoadedKeys({ config, keys: known, finding }: CheckedIdentity): Identity {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
@@ -71,7 +71,8 @@ function withLoadedKeys({ config, keys: known, finding }: CheckedIdentity): Iden
 }
 
 function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, claims: JWTPayload): string[] {
-  const describe = (name: string, wanted: string) => `${name} "${wanted}" (it has ${show(findClaim(claims, name))})`
+  const describe = (name: string, expected: string) =>
+    `${name} "${expected}" (it has ${formatClaim(findClaim(claims, name))})`
   if (claims.iss !== issuer) return [describe('iss', issuer)]
   return [
     ...([claims.aud].flat().includes(audience) ? [] : [describe('aud', audience)]),
@@ -80,6 +81,6 @@ function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, 
 }
 
 /** Claims are not verified yet, so they may be long or contain control characters. */
-function show(claim: unknown): string {
+function formatClaim(claim: unknown): string {
   return claim === undefined ? 'none' : JSON.stringify(claim).replaceAll(/\p{C}/gu, '?').slice(0, 200)
 }

@@ -8,40 +8,42 @@ import { formatVersionConstraint } from '../../terraform/protocol/versions/versi
 import type { CheckContext } from '../check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from '../finding.ts'
 
-/** What the callers of each policy see. */
+/** Reports what each policy allows its callers to see. */
 export function checkPolicies(context: CheckContext): Finding[] {
   const { config } = context
   return [undefined, ...Object.keys(config.policies)].flatMap((name) => {
     const policy = policiesOf(config, name).at(-1)
     if (policy === undefined) return []
-    const about = findingsAbout(policy.name)
+    const report = findingsAbout(policy.name)
     const who = policy.enforce ? 'its callers' : 'it is not enforced, so its callers'
-    return [about.ok(`${who} see ${summarize(name, context)}`)]
+    return [report.ok(`${who} see ${summarize(name, context)}`)]
   })
 }
 
-/** What `who` would see with a named policy, or with the common one alone; also for each `--provider`. */
+/**
+ * Reports what `who` would see under a named policy, or under the global policy alone, and checks each `--provider`.
+ */
 export function describeView(
   who: string,
   name: string | undefined,
   context: CheckContext,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): Finding[] {
   const { config, providers } = context
-  const verdicts = providers.map((text) => {
+  const providerFindings = providers.map((text) => {
     const address = parseProviderAddressText(text)
     const isServed = findOriginKey(Object.keys(config.origins), address.hostname) !== undefined
-    const objections = enforcedPolicies(name, context).flatMap((each) =>
+    const violations = enforcedPolicies(name, context).flatMap((each) =>
       judgeAddress(each, { kind: 'provider', address }),
     )
-    const reason = isServed ? objections.map(formatObjection).join('; ') : 'its host is not among the origins'
-    if (reason === '') return about.ok(`${who} may use ${text}`)
-    return about.problem(
+    const reason = isServed ? violations.map(formatObjection).join('; ') : 'its host is not among the origins'
+    if (reason === '') return report.ok(`${who} may use ${text}`)
+    return report.problem(
       `${who} would not see ${text}: ${reason}`,
       'If that is not intended, change the configuration.',
     )
   })
-  return [about.ok(`${who} would see ${summarize(name, context)}`), ...verdicts]
+  return [report.ok(`${who} would see ${summarize(name, context)}`), ...providerFindings]
 }
 
 function enforcedPolicies(name: string | undefined, { config }: CheckContext): Policy[] {

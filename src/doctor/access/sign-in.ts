@@ -10,17 +10,19 @@ import type { ClientToken } from './client-token.ts'
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */
 export type AuthMode = 'none' | 'optional' | 'required'
 
-/** A path that needs credentials. Proxies may not forward the sign-in page, but only that refuses anonymous callers. */
+/**
+ * A path that needs credentials in each mode. A proxy might not forward the sign-in page, but it is the only path that
+ * denies anonymous callers when credentials are optional.
+ */
 const GUARDED_PATHS = { required: 'providers/', optional: 'sign-in' }
 
-/** A token, and the mirror to try it at. */
 export interface Attempt {
   readonly mirror: URL
   readonly mode: Exclude<AuthMode, 'none'>
   readonly token: ClientToken
 }
 
-/** What a running mirror says to a token; with `login` if it accepts it. */
+/** `login` is set if the running mirror accepted the token. */
 export interface SignIn {
   readonly finding: Finding
   readonly login?: Login
@@ -39,16 +41,16 @@ export async function findAuthMode(mirror: URL, signal: AbortSignal): Promise<Au
   }
 }
 
-/** Tries a token at a mirror with `auth`. */
+/** Tests a token against a mirror that has `auth`. */
 export async function signIn(
   { mirror, mode, token }: Attempt,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<SignIn> {
-  const about = findingsAbout(`token of ${token.source}`)
+  const report = findingsAbout(`token of ${token.source}`)
   if (!isBearerToken(token.value)) {
     const remedy = 'Write the token itself; clients do not expand variables in their configuration.'
-    return { finding: about.problem('it contains characters that are not valid in a token', remedy) }
+    return { finding: report.problem('it contains characters that are not valid in a token', remedy) }
   }
   const login = await createLogin(`Bearer ${token.value}`, context)
   const response = await requestMirror(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
@@ -56,21 +58,23 @@ export async function signIn(
   )
   if (response instanceof Error) {
     const reason = errnoOf(response) ?? response.message
-    return { finding: about.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`) }
+    return {
+      finding: report.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`),
+    }
   }
   const { code, text } = errorOf(response)
   if (response.status === 200 || code === 'ROUTE_NOT_FOUND')
-    return { finding: about.ok(`${mirror.href} accepts it`), login }
+    return { finding: report.ok(`${mirror.href} accepts it`), login }
   if (code !== 'CREDENTIALS_MISSING') {
     const remedy =
       context.config.auth === undefined
         ? "For details, run this with the mirror's configuration."
         : 'If the configuration accepts it, check the last reload with "terramirror stats".'
-    return { finding: about.problem(`${mirror.href} rejects it: ${text}`, remedy) }
+    return { finding: report.problem(`${mirror.href} rejects it: ${text}`, remedy) }
   }
   if (mode === 'required') {
     return {
-      finding: about.problem(
+      finding: report.problem(
         `it does not reach ${mirror.href}`,
         'Configure the proxy to forward the Authorization header.',
       ),
@@ -78,10 +82,10 @@ export async function signIn(
   }
   const ignored = `${mirror.href} does not recognize it, and treats its holder as anonymous`
   const remedy = 'Check that it is the token for this mirror, and that no proxy removes Authorization.'
-  return { finding: token.isUnderOrigin ? about.skipped(ignored) : about.problem(ignored, remedy) }
+  return { finding: token.isUnderOrigin ? report.skipped(ignored) : report.problem(ignored, remedy) }
 }
 
-/** True if the mirror itself refused a request for its credentials, and not a proxy. */
+/** True if the mirror itself, not a proxy, denied the request because of its credentials. */
 function isDenied(response: MirrorResponse): boolean {
   const { code } = errorOf(response)
   return DENIALS.some((denial) => denial === code)

@@ -9,11 +9,11 @@ import { matchJwt, type TokenMatch } from './jwt.ts'
 import { describeView } from './policies.ts'
 
 const WARNING_DAYS = 14
-const CREATE = 'Create a new one: terramirror token NAME.'
+const CREATE_TOKEN_REMEDY = 'Create a new one: terramirror token NAME.'
 
-/** Tokens of clients and operators that have expired, or will soon. */
+/** Reports client and admin tokens that have expired or will expire soon. */
 export function checkExpiry({ config: { auth, admin }, now }: CheckContext): Finding[] {
-  const about = findingsAbout('tokens')
+  const report = findingsAbout('tokens')
   const sections = { auth: auth?.tokens, admin: admin === 'off' ? undefined : admin.tokens }
   const tokens = Object.entries(sections).flatMap(([section, entries = {}]) =>
     Object.entries<{ expires?: number; revoked?: boolean }>(entries)
@@ -24,10 +24,10 @@ export function checkExpiry({ config: { auth, admin }, now }: CheckContext): Fin
     const daysLeft = (expires - now().getTime()) / 86_400_000
     if (daysLeft > WARNING_DAYS) return []
     const text = `${key} ${daysLeft > 0 ? 'expires' : 'expired'} at ${new Date(expires).toISOString()}`
-    return [about.warning(text, 'Give its holder a new one from "terramirror token", then remove the entry.')]
+    return [report.warning(text, 'Give its holder a new one from "terramirror token", then remove the entry.')]
   })
   if (findings.length > 0 || tokens.length === 0) return findings
-  return [about.ok(`${tokens.length} configured, and none expires within ${WARNING_DAYS} days`)]
+  return [report.ok(`${tokens.length} configured, and none expires within ${WARNING_DAYS} days`)]
 }
 
 /** Who the holder of a token is according to the configuration, and what that caller would see. */
@@ -38,20 +38,20 @@ export async function judgeToken(
 ): Promise<Finding[]> {
   const { auth } = context.config
   if (auth === undefined) return []
-  const about = findingsAbout(`token of ${token.source}`)
-  const listed = matchStaticToken(token, auth, context.now(), about)
-  const jwt = listed || token.isInPath ? undefined : await matchJwt(token.value, identities, context, about)
+  const report = findingsAbout(`token of ${token.source}`)
+  const listed = matchStaticToken(token, auth, context.now(), report)
+  const jwt = listed || token.isInPath ? undefined : await matchJwt(token.value, identities, context, report)
   const unknown: TokenMatch = {
-    finding: about.problem('it is not in auth.tokens', CREATE),
+    finding: report.problem('it is not in auth.tokens', CREATE_TOKEN_REMEDY),
     isRejected: context.config.strictAccess && token.value.startsWith(TOKEN_PREFIX),
   }
   const { finding, account, isRejected } = listed ?? jwt ?? unknown
   if (account !== undefined)
-    return [finding, ...describeView(jwt ? 'this job' : 'its holder', account.policy, context, about)]
+    return [finding, ...describeView(jwt ? 'this job' : 'its holder', account.policy, context, report)]
   if (listed || isRejected || auth.anonymous === 'refuse') return [finding]
   return [
-    token.isUnderOrigin ? about.skipped(`${finding.text}; it may be the origin's own token`) : finding,
-    ...describeView('as an anonymous caller, its holder', auth.anonymous, context, about),
+    token.isUnderOrigin ? report.skipped(`${finding.text}; it may be the origin's own token`) : finding,
+    ...describeView('as an anonymous caller, its holder', auth.anonymous, context, report),
   ]
 }
 
@@ -63,10 +63,10 @@ export async function isRefused(
 ): Promise<boolean> {
   const { auth } = context.config
   if (auth === undefined) return false
-  const about = findingsAbout(source)
+  const report = findingsAbout(source)
   const match =
-    matchStaticToken({ value, source }, auth, context.now(), about) ??
-    (await matchJwt(value, await identities(), context, about))
+    matchStaticToken({ value, source }, auth, context.now(), report) ??
+    (await matchJwt(value, await identities(), context, report))
   return match === undefined || match.finding.verdict === 'problem'
 }
 
@@ -74,19 +74,23 @@ function matchStaticToken(
   token: ClientToken,
   auth: AuthConfig,
   now: Date,
-  about: FindingsAbout,
+  report: FindingsAbout,
 ): TokenMatch | undefined {
   const digest = hash('sha256', token.value)
   const [name, account] = Object.entries(auth.tokens).find(([, { sha256 }]) => sha256 === digest) ?? []
   if (account === undefined) return undefined
   const text = `it is auth.tokens.${name}`
   const { revoked, expires, inPath } = account
-  if (revoked) return { finding: about.problem(`${text}, which is revoked`, CREATE) }
+  if (revoked) return { finding: report.problem(`${text}, which is revoked`, CREATE_TOKEN_REMEDY) }
   if (expires !== undefined && expires <= now.getTime()) {
-    return { finding: about.problem(`${text}, which expired at ${new Date(expires).toISOString()}`, CREATE) }
+    return {
+      finding: report.problem(`${text}, which expired at ${new Date(expires).toISOString()}`, CREATE_TOKEN_REMEDY),
+    }
   }
   if (token.isInPath && !inPath) {
-    return { finding: about.problem(`${text}, which is rejected in a path`, 'Use a credentials block, or set inPath.') }
+    return {
+      finding: report.problem(`${text}, which is rejected in a path`, 'Use a credentials block, or set inPath.'),
+    }
   }
-  return { account, finding: about.ok(text) }
+  return { account, finding: report.ok(text) }
 }

@@ -12,7 +12,7 @@ export function readUrlToken({ pathname, username, password }: URL, source: stri
   return value === '' ? undefined : { value, source }
 }
 
-/** The `Authorization` that clients make of user-info. */
+/** The `Authorization` header that clients derive from a URL's user-info. */
 export function basicAuthorization({ username, password }: URL): string {
   return `Basic ${Buffer.from(decodePercent(`${username}:${password}`)).toString('base64')}`
 }
@@ -22,7 +22,7 @@ export function withoutCredentials({ origin, pathname }: URL): URL {
   return new URL(origin + pathname.replace(PATH_TOKEN, '/'))
 }
 
-/** A finding whose URLs show neither a path token nor the signature of a link. */
+/** Hides path tokens and link signatures. */
 export function redactUrls(finding: Finding): Finding {
   const redact = (text: string) => text.replaceAll(/\/t\/[^/\s]{16,}/g, '/t/TOKEN').replaceAll(/\/~[^/\s]{16,}/g, '/~…')
   const { text, remedy } = finding

@@ -15,12 +15,11 @@ export type Interceptor = (bytes: Buffer) => boolean
 
 const interceptors = new WeakMap<Socket, Interceptor>()
 
-/** Offers all further bytes of a `BackendAgent`'s connection to the interceptor first. */
+/** Offers all further bytes of a `BackendHttpAgent` connection to the interceptor first. */
 export function intercept(socket: Socket, interceptor: Interceptor): void {
   interceptors.set(socket, interceptor)
 }
 
-/** The options of a request through a `BackendAgent`. */
 export interface BackendRequestOptions extends ClientRequestArgs {
   readonly backendTls?: BackendTls | undefined
 }

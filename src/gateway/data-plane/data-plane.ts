@@ -4,7 +4,7 @@ import { BackendAgent } from './backend-agent.ts'
 import { PortServer } from './port-server.ts'
 import type { HandlerParts } from './request-handler.ts'
 
-/** Serves a routing table. A new table never interrupts a running request. The caller closes. */
+/** Serves a routing table. A new table never interrupts a running request. The caller must call `close`. */
 export class DataPlane {
   readonly #host: string | undefined
   readonly #parts: HandlerParts

@@ -6,7 +6,7 @@ import { endToEndHeaders, type HeaderValues } from './headers.ts'
 import { LARGE_BODY_BYTES, LargeBodyRelay } from './large-body.ts'
 
 const MAX_ATTEMPTS = 3
-/** A timer with a longer delay would fire at once. */
+/** A timer with a longer delay would fire immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 export class RouteTimeoutError extends Error {}
@@ -22,33 +22,34 @@ export interface Exchange {
 }
 
 /**
- * Streams the request to the backend and the response to the client. A GET or HEAD that gets no response is sent again, to the
- * next endpoint. If the client leaves, the request to the backend is aborted.
- * @throws RouteTimeoutError, without another attempt; Error if no endpoint responds, or if the response breaks off
+ * Streams the request to the backend and the response to the client. A GET or HEAD that gets no response is retried at
+ * the next endpoint. If the client disconnects, the backend request is aborted.
+ * @throws RouteTimeoutError, without a retry
+ * @throws Error if no endpoint responds, or if the response is interrupted
  */
-export async function forward(exchange: Exchange): Promise<void> {
-  const { request, response, backend } = exchange
-  const isRepeatable = (request.method === 'GET' || request.method === 'HEAD') && !hasBody(request)
-  const { requestMs = Infinity, backendRequestMs = Infinity } = exchange.timeouts ?? {}
+export async function forward(proxied: Exchange): Promise<void> {
+  const { request, response, backend } = proxied
+  const isRetryable = (request.method === 'GET' || request.method === 'HEAD') && !hasBody(request)
+  const { requestMs = Infinity, backendRequestMs = Infinity } = proxied.timeouts ?? {}
   const deadline = performance.now() + requestMs
   const first = randomInt(backend.endpoints.length)
   for (let attempt = 1; !request.socket.destroyed; attempt++) {
     try {
       const endpoint = backend.endpoints[(first + attempt) % backend.endpoints.length] as Endpoint
-      return await send(exchange, endpoint, Math.min(backendRequestMs, deadline - performance.now()))
+      return await send(proxied, endpoint, Math.min(backendRequestMs, deadline - performance.now()))
     } catch (error) {
       if (error instanceof RouteTimeoutError) throw error
-      if (!isRepeatable || response.headersSent || attempt === MAX_ATTEMPTS) throw error
+      if (!isRetryable || response.headersSent || attempt === MAX_ATTEMPTS) throw error
     }
   }
 }
 
-async function send(exchange: Exchange, endpoint: Endpoint, timeoutMs: number): Promise<void> {
-  const { request, response, headers, backend, agent } = exchange
+async function send(proxied: Exchange, endpoint: Endpoint, timeoutMs: number): Promise<void> {
+  const { request, response, headers, backend, agent } = proxied
   const { method, url: path, socket: client } = request
   const options: BackendRequestOptions = { ...endpoint, agent, method, path, headers, backendTls: backend.tls }
   const outgoing = sendRequest(options)
-  // A response that waits behind a pipelined one gets no event when the client leaves. Only the socket does.
+  // A response queued behind a pipelined one gets no event when the client disconnects. Only the socket does.
   const abort = () => outgoing.destroy()
   client.once('close', abort)
   let isExpired = false
@@ -58,13 +59,13 @@ async function send(exchange: Exchange, endpoint: Endpoint, timeoutMs: number): 
   }
   const timer = timeoutMs <= MAX_TIMER_MS ? setTimeout(expire, Math.max(timeoutMs, 0)) : undefined
   try {
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+    const backendResponse = await new Promise<IncomingMessage>((resolve, reject) => {
       outgoing.on('response', resolve).on('error', reject)
       outgoing.on('close', () => reject(new Error('the backend closed the connection')))
       if (hasBody(request)) request.pipe(outgoing)
       else outgoing.end()
     })
-    await relay(answer, response)
+    await relay(backendResponse, response)
   } catch (error) {
     throw isExpired ? new RouteTimeoutError('the timeout of the route expired') : error
   } finally {
@@ -76,17 +77,19 @@ async function send(exchange: Exchange, endpoint: Endpoint, timeoutMs: number): 
   }
 }
 
-function relay(answer: IncomingMessage, response: ServerResponse): Promise<void> {
-  const { statusCode = 0, statusMessage } = answer
+function relay(backendResponse: IncomingMessage, response: ServerResponse): Promise<void> {
+  const { statusCode = 0, statusMessage } = backendResponse
   // Terraform shows the reason phrase, so the mirror puts its explanation there.
-  response.writeHead(statusCode, statusMessage?.replace(/[^\t -~\x80-\xff]/g, ''), endToEndHeaders(answer))
-  const length = Number(answer.headers['content-length'])
+  response.writeHead(statusCode, statusMessage?.replace(/[^\t -~\x80-\xff]/g, ''), endToEndHeaders(backendResponse))
+  const length = Number(backendResponse.headers['content-length'])
   const hasContent = response.req.method !== 'HEAD' && statusCode !== 204 && statusCode !== 304
-  if (hasContent && answer.readableLength === 0) response.flushHeaders()
-  if (hasContent && length >= LARGE_BODY_BYTES) new LargeBodyRelay(answer, response, length)
-  else answer.pipe(response)
+  if (hasContent && backendResponse.readableLength === 0) response.flushHeaders()
+  if (hasContent && length >= LARGE_BODY_BYTES) new LargeBodyRelay(backendResponse, response, length)
+  else backendResponse.pipe(response)
   return new Promise((resolve, reject) => {
-    answer.on('close', () => (response.writableEnded ? resolve() : reject(new Error('the response was interrupted'))))
+    backendResponse.on('close', () =>
+      response.writableEnded ? resolve() : reject(new Error('the response was interrupted')),
+    )
   })
 }
 

@@ -5,7 +5,7 @@ import type { GatewayPort } from '../routing-table.ts'
 /** These describe one connection (RFC 9110, 7.6.1). */
 const HOP_BY_HOP =
   /^(?:connection|keep-alive|proxy-(?:connection|authenticate|authorization)|te|trailer|transfer-encoding|upgrade|expect)$/
-/** What a client claims about where the request comes from. Some servers read `_` as `-`. */
+/** Headers in which a client claims where the request comes from. Some servers read `_` as `-`. */
 const FORWARDING = /^(?:forwarded|x[-_]forwarded[-_].*|x[-_]real[-_]ip)$/
 
 /** Header values by name in lower case. */
@@ -38,7 +38,7 @@ export function backendHeaders(
   headers['x-forwarded-proto'] = port.scheme
 
   for (const name of modifier.remove ?? []) delete headers[name.toLowerCase()]
-  // Of names that differ only in case, the first one counts.
+  // If names differ only in case, the first one wins.
   for (const { name, value } of modifier.set?.toReversed() ?? []) headers[name.toLowerCase()] = value
   const added = new Map(modifier.add?.toReversed().map(({ name, value }) => [name.toLowerCase(), value]))
   for (const [name, value] of added) headers[name] = [headers[name] ?? [], value].flat().join()

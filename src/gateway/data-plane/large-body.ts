@@ -24,14 +24,14 @@ export class LargeBodyRelay {
   #unfinishedWrites = 0
   #isFlushScheduled = false
 
-  constructor(answer: IncomingMessage, response: ServerResponse, length: number) {
-    this.#backend = answer.socket
+  constructor(backendResponse: IncomingMessage, response: ServerResponse, length: number) {
+    this.#backend = backendResponse.socket
     this.#response = response
     this.#remaining = length
-    answer.on('data', (bytes: Buffer) => this.#append(bytes))
+    backendResponse.on('data', (bytes: Buffer) => this.#append(bytes))
     intercept(this.#backend, (bytes) => {
       // Bytes that are still on their way through the parser must not be overtaken.
-      if (this.#backend.readableLength > 0 || answer.readableLength > 0) return false
+      if (this.#backend.readableLength > 0 || backendResponse.readableLength > 0) return false
       this.#append(bytes)
       return true
     })

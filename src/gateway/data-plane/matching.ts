@@ -49,7 +49,7 @@ export function findMatch(listener: VirtualHost, request: IncomingMessage, targe
 
 const positions = new WeakMap<Rule, number>()
 
-/** Picks a backend by weight. Steps of the golden ratio spread even a few requests evenly, which random draws do not. */
+/** Steps of the golden ratio spread even a few requests evenly, which random draws do not. */
 export function pickBackend(rule: Rule): Backend | undefined {
   const position = ((positions.get(rule) ?? Math.random()) + GOLDEN_RATIO) % 1
   positions.set(rule, position)

@@ -78,7 +78,7 @@ export class PortServer {
     this.update({ ...this.#port, listeners: new Map() })
   }
 
-  /** Frees the port at once, and resolves when the running requests have ended. */
+  /** Frees the port immediately, and resolves when the running requests have ended. */
   drain(): Promise<void> {
     return new Promise((resolve) => this.#server.close(() => resolve()))
   }
@@ -90,8 +90,8 @@ export class PortServer {
 }
 
 /**
- * The certificate for clients that send no server name. OpenSSL keeps one certificate for each type of key, so a default of
- * another type would compete with the one that the server name selects. In that case there is no default.
+ * The certificate for clients that send no server name. There is none if the listeners use different key types: OpenSSL
+ * keeps one certificate per key type, so the default would compete with the one that SNI selects.
  */
 function findDefaultCertificate({ listeners }: GatewayPort): ListenerCertificate | undefined {
   const keyTypes = new Set([...listeners.values()].flatMap(({ certificate }) => certificate?.keyType ?? []))

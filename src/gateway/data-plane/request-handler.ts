@@ -9,7 +9,7 @@ import { backendHeaders } from './headers.ts'
 import type { Target } from './matching.ts'
 import { findListener, findMatch, parseTarget, pickBackend } from './matching.ts'
 
-const REFUSALS = {
+const GATEWAY_ERRORS = {
   badRequest: [400, 'The request needs one valid Host header, and a path without dot segments.'],
   noRoute: [404, 'No route matches this host and path.'],
   misdirected: [421, 'This connection was opened for another host. Open a new connection.'],
@@ -20,7 +20,7 @@ const REFUSALS = {
 } as const
 
 /** Why the gateway responds to a request itself. */
-type Refusal = keyof typeof REFUSALS
+type GatewayErrorKind = keyof typeof GATEWAY_ERRORS
 
 const DEFAULT_PORTS = { http: 80, https: 443 }
 
@@ -36,14 +36,14 @@ export async function handleRequest(
   port: GatewayPort,
   parts: HandlerParts,
 ): Promise<void> {
-  const refusal = await route(request, response, port, parts).catch((error: unknown): Refusal => {
+  const errorKind = await route(request, response, port, parts).catch((error: unknown): GatewayErrorKind => {
     parts.log.error({ gateway: port.gateway, err: error }, 'cannot handle a request')
     return 'invalidRoute'
   })
-  if (refusal === undefined) return
-  // Closing the connection keeps the client from taking part of a body for the whole.
+  if (errorKind === undefined) return
+  // Close the connection, so that the client does not mistake a partial body for a complete one.
   if (response.headersSent) response.destroy()
-  else refuse(response, refusal)
+  else sendGatewayError(response, errorKind)
 }
 
 async function route(
@@ -51,7 +51,7 @@ async function route(
   response: ServerResponse,
   port: GatewayPort,
   { agent, log }: HandlerParts,
-): Promise<Refusal | undefined> {
+): Promise<GatewayErrorKind | undefined> {
   const target = parseTarget(request)
   if (target === undefined) return 'badRequest'
   const listener = findListener(port, target.host)
@@ -75,13 +75,13 @@ async function route(
     await forward({ request, response, backend, agent, headers, timeouts: rule.timeouts })
     return undefined
   } catch (error) {
-    const facts = { gateway: port.gateway, route: rule.route, reason: (error as Error).message }
-    if (!request.socket.destroyed) log.warn(facts, 'a request to a backend failed')
+    const fields = { gateway: port.gateway, route: rule.route, reason: (error as Error).message }
+    if (!request.socket.destroyed) log.warn(fields, 'a request to a backend failed')
     return error instanceof RouteTimeoutError ? 'timedOut' : 'backendFailed'
   }
 }
 
-/** The `Location` for a RequestRedirect filter. What the filter leaves out comes from the request and its listener. */
+/** The `Location` for a RequestRedirect filter. Parts that the filter omits come from the request and its listener. */
 function redirectLocation(redirect: Redirect, target: Target, match: Match, listener: GatewayPort): string {
   const scheme = redirect.scheme ?? listener.scheme
   const port = redirect.port ?? (redirect.scheme ? DEFAULT_PORTS[scheme] : listener.port)
@@ -92,9 +92,8 @@ function redirectLocation(redirect: Redirect, target: Target, match: Match, list
   return `${scheme}://${authority}${path.startsWith('/') ? '' : '/'}${path}${target.query}`
 }
 
-/** Responds with the status of the refusal and one line of text. */
-function refuse(response: ServerResponse, refusal: Refusal): void {
-  const [status, text] = REFUSALS[refusal]
+function sendGatewayError(response: ServerResponse, errorKind: GatewayErrorKind): void {
+  const [status, text] = GATEWAY_ERRORS[errorKind]
   response.writeHead(status, { 'content-type': 'text/plain', 'cache-control': 'no-store' })
   response.end(`Terramirror gateway: ${text}\n`)
 }

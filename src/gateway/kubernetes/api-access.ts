@@ -46,7 +46,7 @@ async function readServiceAccount(env: NodeJS.ProcessEnv): Promise<ApiAccess> {
 
 const named = <T extends z.ZodRawShape>(shape: T) => z.array(z.object({ name: z.string(), ...shape }))
 const fields = z.record(z.string(), z.string().catch(''))
-const KUBECONFIG = z.object({
+const KubeconfigSchema = z.object({
   'current-context': z.string(),
   contexts: named({ context: fields }),
   clusters: named({ cluster: fields }),
@@ -54,7 +54,9 @@ const KUBECONFIG = z.object({
 })
 
 async function readKubeconfig(file: string): Promise<ApiAccess> {
-  const { data: config } = KUBECONFIG.safeParse(parse(await readFile(file, 'utf8'), { merge: true, logLevel: 'error' }))
+  const { data: config } = KubeconfigSchema.safeParse(
+    parse(await readFile(file, 'utf8'), { merge: true, logLevel: 'error' }),
+  )
   const context = config?.contexts.find(({ name }) => name === config['current-context'])?.context
   const cluster = config?.clusters.find(({ name }) => name === context?.cluster)?.cluster
   const user = config?.users.find(({ name }) => name === context?.user)?.user

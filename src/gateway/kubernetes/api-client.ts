@@ -4,7 +4,7 @@ import type { ApiAccess } from './api-access.ts'
 const REQUEST_TIMEOUT_MS = 30_000
 const MAX_RETRY_AFTER_MS = 300_000
 
-/** The API server refused a request. Callers in this directory retry or log it, so it never reaches a client. */
+/** The API server rejected a request. Callers in this directory retry or log it, so it never reaches a client. */
 export class ApiError extends Error {
   readonly status: number
   /** How long the server asks us to wait, at most five minutes; 0 if it does not ask. */
@@ -21,7 +21,7 @@ export function hasStatus(error: unknown, ...statuses: number[]): boolean {
   return error instanceof ApiError && statuses.includes(error.status)
 }
 
-/** The least time to wait before the next request after this error. */
+/** The minimum wait before the next request after this error. */
 export function retryAfterMsOf(error: unknown): number {
   return error instanceof ApiError ? error.retryAfterMs : 0
 }
@@ -50,7 +50,10 @@ export class ApiClient implements AsyncDisposable {
     return (await body.json()) as T
   }
 
-  /** Yields each line of a watch, parsed. @throws like `send`, and after `idleMs` of silence */
+  /**
+   * Yields each parsed line of a watch.
+   * @throws the same errors as `send`, and after `idleMs` without data
+   */
   async *stream<T>(path: string, idleMs: number, signal: AbortSignal): AsyncGenerator<T> {
     const decoder = new TextDecoder()
     let rest = ''

@@ -26,7 +26,7 @@ const EXPLANATIONS: Readonly<Record<Absence, string>> = {
   unreadable: "cannot be read. The gateway's log has the reason",
 }
 
-/** The state of the cluster, as one round sees it. */
+/** The state of the cluster during one reconciliation. */
 export interface Cluster {
   /** The release of each installed CRD, such as `v1.6.1`. */
   readonly bundleVersions: readonly string[]
@@ -52,7 +52,7 @@ export interface Scope {
   readonly watchNamespaces: readonly string[]
 }
 
-/** Reads everything that a round needs. A kind whose CRD is not installed has no objects. */
+/** Reads everything that a reconciliation needs. A kind whose CRD is not installed has no objects. */
 export function readCluster(reader: WatchReader, { namespace, watchNamespaces }: Scope): Cluster {
   const bundleVersions: string[] = []
   const missingCrds: string[] = []
@@ -79,7 +79,7 @@ export function readCluster(reader: WatchReader, { namespace, watchNamespaces }:
     missingCrds,
     namespaces: new Map(list('/api/v1', 'namespaces', []).map((each) => [each.metadata.name, each])),
     services: new Map(services.map((each) => [keyOf(each), each])),
-    endpointSlices: Map.groupBy(list<EndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), serviceKeyOf),
+    endpointSlices: Map.groupBy(list<EndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), getServiceKey),
     findData(kind, dataNamespace, name) {
       const path = `/api/v1/namespaces/${dataNamespace}/${kind.toLowerCase()}s`
       const found = OBJECT_NAME.test(name) ? reader.find<DataObject>({ path, name }) : 'missing'
@@ -91,9 +91,9 @@ export function readCluster(reader: WatchReader, { namespace, watchNamespaces }:
 /** Before v1.5 of the Gateway API, ReferenceGrant had no v1. */
 function findServedVersion({ spec, status }: CustomResourceDefinition): string | undefined {
   if (!status?.conditions?.some((each) => each.type === 'Established' && each.status === 'True')) return undefined
-  return ['v1', 'v1beta1'].find((wanted) => spec.versions.some(({ name, served }) => served && name === wanted))
+  return ['v1', 'v1beta1'].find((candidate) => spec.versions.some(({ name, served }) => served && name === candidate))
 }
 
-function serviceKeyOf({ metadata }: EndpointSlice): string {
+function getServiceKey({ metadata }: EndpointSlice): string {
   return `${metadata.namespace}/${metadata.labels?.['kubernetes.io/service-name']}`
 }

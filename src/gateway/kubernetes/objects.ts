@@ -1,4 +1,4 @@
-/* The fields of Kubernetes' built-in objects that the gateway reads. The API server has validated them and set defaults. */
+/** The fields of built-in Kubernetes objects that the gateway reads, validated and defaulted by the API server. */
 
 export type StringMap = Readonly<Record<string, string>>
 
@@ -62,7 +62,7 @@ export interface EndpointSlice extends KubeObject {
     | null
 }
 
-/** A ConfigMap, or a Secret, whose values are in base64. */
+/** A Secret's values are in base64. */
 export interface DataObject extends KubeObject {
   readonly type?: string
   readonly data?: StringMap

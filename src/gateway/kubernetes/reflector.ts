@@ -6,7 +6,7 @@ import { type KubeObject, keyOf } from './objects.ts'
 const PAGE_SIZE = 250
 const MAX_PAGES = 4_000
 const WATCH_SECONDS = 120
-/** After etcd is restored, a watch from a version in the future reports neither events nor errors. Only a list helps. */
+/** After an etcd restore, a watch from a future version reports neither events nor errors. Only relisting helps. */
 const RELIST_MS = 600_000
 const FIRST_BACKOFF_MS = 250
 const MAX_BACKOFF_MS = 5_000
@@ -38,20 +38,22 @@ interface Status {
   readonly details?: { readonly retryAfterSeconds?: number }
 }
 
-/** Keeps a copy of a selection up to date until it is disposed. During an outage it keeps the last copy. */
+/**
+ * Keeps an in-memory copy of the watched objects up to date until disposed. During an outage, it keeps the last copy.
+ */
 export class Reflector implements Disposable {
-  /** By `keyOf`. Undefined until the first list has arrived. */
+  /** By `NAMESPACE/NAME`. Undefined until the first list has arrived. */
   objects: Map<string, KubeObject> | undefined
   /** Set while the copy cannot be updated. `count` is how often the same error has occurred in a row. */
   failure: { readonly error: Error; readonly count: number } | undefined
 
-  readonly #selection: Selection
+  readonly #target: Selection
   readonly #parts: ReflectorParts
   readonly #stop = new AbortController()
   #backoffMs = FIRST_BACKOFF_MS
 
-  constructor(selection: Selection, parts: ReflectorParts) {
-    this.#selection = selection
+  constructor(target: Selection, parts: ReflectorParts) {
+    this.#target = target
     this.#parts = parts
     void this.#run()
   }
@@ -93,7 +95,7 @@ export class Reflector implements Disposable {
       for (const item of items) objects.set(keyOf(item), trim(item))
       next = metadata.continue ?? ''
       if (next !== '') continue
-      if (this.failure !== undefined) log.info(this.#selection, 'reading from the Kubernetes API works again')
+      if (this.failure !== undefined) log.info(this.#target, 'reading from the Kubernetes API works again')
       this.objects = objects
       this.failure = undefined
       onChange()
@@ -123,14 +125,14 @@ export class Reflector implements Disposable {
   #recordFailure(error: Error): void {
     const count = this.failure?.error.message === error.message ? this.failure.count + 1 : 1
     this.failure = { error, count }
-    const facts = { ...this.#selection, reason: error.message }
-    if (count === 1) this.#parts.log.warn(facts, 'cannot read from the Kubernetes API; retrying')
+    const fields = { ...this.#target, reason: error.message }
+    if (count === 1) this.#parts.log.warn(fields, 'cannot read from the Kubernetes API; retrying')
     this.#parts.onChange()
   }
 
   /** A Role with `resourceNames` permits list and watch only with this field selector. */
   #pathWith(query: Record<string, string>): string {
-    const { path, name } = this.#selection
+    const { path, name } = this.#target
     return `${path}?${new URLSearchParams({ ...query, ...(name && { fieldSelector: `metadata.name=${name}` }) })}`
   }
 }

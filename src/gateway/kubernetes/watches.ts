@@ -4,21 +4,20 @@ import { Reflector, type ReflectorParts, type Selection } from './reflector.ts'
 
 /** After this many failures, the rest of the cluster no longer waits for one object. */
 const FAILURES_UNTIL_UNREADABLE = 4
-/** An API server that is starting refuses requests until it has read the Roles, so a few refusals prove nothing. */
-const REFUSALS_UNTIL_REVOKED = 8
+/** A starting API server denies requests until it has read the Roles, so a few denials prove nothing. */
+const DENIALS_UNTIL_REVOKED = 8
 
-/** Why there is no object. */
 export type Absence = 'missing' | 'forbidden' | 'unreadable'
 
 /** Reads from the copies in memory. */
 export interface WatchReader {
   /** Objects that the gateway cannot work without. */
-  list<T extends KubeObject>(selection: Selection): T[]
+  list<T extends KubeObject>(target: Selection): T[]
   /** An object that the gateway may have no right to read. */
-  find<T extends KubeObject>(selection: Required<Selection>): T | Absence
+  find<T extends KubeObject>(target: Required<Selection>): T | Absence
 }
 
-/** Watches exactly what the last round has read. The caller disposes. */
+/** Watches exactly the objects that the last reconciliation read. The caller must dispose of it. */
 export class Watches implements Disposable {
   readonly #parts: ReflectorParts
   readonly #reflectors = new Map<string, Reflector>()
@@ -28,29 +27,30 @@ export class Watches implements Disposable {
   }
 
   /**
-   * Runs `round`, starts watches for what it reads for the first time, and stops those that it no longer reads.
-   * @returns undefined if something has not arrived yet; `onChange` follows. `isStale` if a list may be out of date.
+   * Runs `compute`, starts watches for objects that it reads for the first time, and stops unused watches.
+   * @returns undefined if data is still missing, in which case `onChange` is called later. `isStale` is true if a list
+   *   may be out of date.
    */
-  async read<T>(round: (reader: WatchReader) => Promise<T>): Promise<{ result: T; isStale: boolean } | undefined> {
+  async read<T>(compute: (reader: WatchReader) => Promise<T>): Promise<{ result: T; isStale: boolean } | undefined> {
     const unused = new Set(this.#reflectors.keys())
     let isComplete = true
     let isStale = false
-    const use = (selection: Selection): Reflector => {
-      const key = `${selection.path} ${selection.name ?? ''}`
-      const reflector = this.#reflectors.get(key) ?? new Reflector(selection, this.#parts)
+    const use = (target: Selection): Reflector => {
+      const key = `${target.path} ${target.name ?? ''}`
+      const reflector = this.#reflectors.get(key) ?? new Reflector(target, this.#parts)
       this.#reflectors.set(key, reflector)
       unused.delete(key)
       return reflector
     }
-    const result = await round({
-      list<O>(selection: Selection) {
-        const { objects, failure } = use(selection)
+    const result = await compute({
+      list<O>(target: Selection) {
+        const { objects, failure } = use(target)
         isComplete &&= objects !== undefined
         isStale ||= failure !== undefined
         return [...(objects?.values() ?? [])] as O[]
       },
-      find<O>(selection: Selection) {
-        const found = findOnlyObject(use(selection))
+      find<O>(target: Selection) {
+        const found = findOnlyObject(use(target))
         isComplete &&= found !== undefined
         return (found ?? 'unreadable') as O | Absence
       },
@@ -75,7 +75,7 @@ export class Watches implements Disposable {
 /** Undefined while it is too early to tell. */
 function findOnlyObject({ objects, failure }: Reflector): KubeObject | Absence | undefined {
   const count = failure?.count ?? 0
-  if (hasStatus(failure?.error, 403) && (objects === undefined || count >= REFUSALS_UNTIL_REVOKED)) return 'forbidden'
+  if (hasStatus(failure?.error, 403) && (objects === undefined || count >= DENIALS_UNTIL_REVOKED)) return 'forbidden'
   if (objects !== undefined) return objects.values().next().value ?? 'missing'
   return count >= FAILURES_UNTIL_UNREADABLE ? 'unreadable' : undefined
 }

@@ -10,7 +10,7 @@ const MAX_BACKOFF_MS = 30_000
 export interface Write extends ApiRequest {
   /** Identifies the object. */
   readonly id: string
-  /** The write is sent only after every round has asked for it for this long. */
+  /** The write is sent only after every reconciliation has requested it for this long. */
   readonly delayMs?: number
 }
 
@@ -22,15 +22,16 @@ interface Attempt {
 }
 
 /**
- * Sends the writes of the latest round until a later round no longer asks for them. The same write is repeated only after a
- * growing pause. That covers a failure, a write that the watch has not reported yet, and two replicas that disagree.
+ * Sends the writes of the latest reconciliation until a later one no longer requests them. An identical write is
+ * repeated with exponential backoff. That covers failures, writes that the watch has not reported yet, and two replicas
+ * that disagree.
  */
 export class Writer implements Disposable {
   readonly #client: ApiClient
   readonly #log: Log
   readonly #attempts = new Map<string, Attempt>()
   readonly #timer = setInterval(() => this.#sendDue(), TICK_MS)
-  #wanted = new Map<string, { readonly write: Write; readonly since: number; isRepeat?: boolean }>()
+  #pending = new Map<string, { readonly write: Write; readonly since: number; isRepeat?: boolean }>()
   #running = 0
   /** `Retry-After` means that the server is overloaded, so it holds back every write. */
   #pausedUntil = 0
@@ -43,29 +44,29 @@ export class Writer implements Disposable {
   /** Replaces all waiting writes. They are sent in this order, in the background. */
   replace(writes: readonly Write[]): void {
     const now = performance.now()
-    const previous = this.#wanted
-    this.#wanted = new Map(writes.map((write) => [write.id, { write, since: previous.get(write.id)?.since ?? now }]))
+    const previous = this.#pending
+    this.#pending = new Map(writes.map((write) => [write.id, { write, since: previous.get(write.id)?.since ?? now }]))
     for (const [id, { repeatAt }] of this.#attempts) if (now > repeatAt + MAX_BACKOFF_MS) this.#attempts.delete(id)
     this.#sendDue()
   }
 
   [Symbol.dispose](): void {
     clearInterval(this.#timer)
-    this.#wanted.clear()
+    this.#pending.clear()
   }
 
   #sendDue(): void {
     const now = performance.now()
     if (now < this.#pausedUntil) return
-    for (const wanted of this.#wanted.values()) {
+    for (const pending of this.#pending.values()) {
       if (this.#running === CONCURRENCY) return
-      const { write, since } = wanted
+      const { write, since } = pending
       const last = this.#attempts.get(write.id)
       if (now < since + (write.delayMs ?? 0) || last?.repeatAt === Infinity) continue
-      wanted.isRepeat ??= last !== undefined && contentOf(last.write) === contentOf(write)
-      if (last === undefined || !wanted.isRepeat) void this.#send(write, FIRST_BACKOFF_MS)
+      pending.isRepeat ??= last !== undefined && serializeForComparison(last.write) === serializeForComparison(write)
+      if (last === undefined || !pending.isRepeat) void this.#send(write, FIRST_BACKOFF_MS)
       else if (now >= last.repeatAt) void this.#send(write, Math.min(2 * last.backoffMs, MAX_BACKOFF_MS))
-      wanted.isRepeat = true
+      pending.isRepeat = true
     }
   }
 
@@ -79,10 +80,10 @@ export class Writer implements Disposable {
       this.#log.debug({ method, path }, 'wrote to the Kubernetes API')
     } catch (error) {
       this.#pausedUntil = Math.max(this.#pausedUntil, performance.now() + retryAfterMsOf(error))
-      // Somebody else changed or deleted the object first, usually the other replica. The watch will report it.
-      const isOvertaken = hasStatus(error, 409) || (method !== 'POST' && hasStatus(error, 404))
-      const facts = { method, path, reason: (error as Error).message }
-      this.#log[isOvertaken ? 'debug' : 'warn'](facts, 'cannot write to the Kubernetes API; retrying')
+      // Someone else changed or deleted the object first, usually the other replica. The watch will report it.
+      const lostRace = hasStatus(error, 409) || (method !== 'POST' && hasStatus(error, 404))
+      const fields = { method, path, reason: (error as Error).message }
+      this.#log[lostRace ? 'debug' : 'warn'](fields, 'cannot write to the Kubernetes API; retrying')
     }
     attempt.repeatAt = performance.now() + backoffMs
     this.#running--
@@ -90,6 +91,6 @@ export class Writer implements Disposable {
   }
 }
 
-function contentOf({ body }: Write): string {
+function serializeForComparison({ body }: Write): string {
   return JSON.stringify(body, (key, value) => (key === 'resourceVersion' || key === 'lastTransitionTime' ? '' : value))
 }

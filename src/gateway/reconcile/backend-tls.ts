@@ -30,16 +30,19 @@ interface Validation {
   readonly referenceProblem: Problem | undefined
 }
 
-/** The BackendTLSPolicies of one round. Only those that concern our routes are validated, and their ConfigMaps read. */
+/**
+ * The BackendTLSPolicies of one reconciliation. A policy is validated, and its ConfigMaps are read, only if it concerns
+ * our routes.
+ */
 export class BackendTlsPolicies {
-  readonly #round: Round
+  readonly #input: Round
   /** By Service, oldest policy first. */
   readonly #targets: ReadonlyMap<string, readonly Target[]>
   readonly #validations = new Map<BackendTlsPolicy, Validation>()
 
-  constructor(round: Round) {
-    this.#round = round
-    const targets = oldestFirst(round.cluster.backendTlsPolicies).flatMap(targetsOf)
+  constructor(input: Round) {
+    this.#input = input
+    const targets = oldestFirst(input.cluster.backendTlsPolicies).flatMap(listTargets)
     this.#targets = Map.groupBy(targets, ({ service }) => service)
   }
 
@@ -51,13 +54,13 @@ export class BackendTlsPolicies {
 
   /** Gives each policy one entry for each of our Gateways that routes to one of its Services. */
   writeStatuses(gatewaysUsing: (service: string) => readonly Gateway[]): Write[] {
-    const { cluster, settings } = this.#round
+    const { cluster, settings } = this.#input
     return cluster.backendTlsPolicies.flatMap((policy) => {
-      const targets = targetsOf(policy)
+      const targets = listTargets(policy)
       const present = policy.status?.ancestors ?? []
       const room = MAX_ANCESTORS - present.filter((each) => each.controllerName !== settings.controllerName).length
       const gateways = oldestFirst([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
-      const wanted = gateways.slice(0, room).map(({ metadata: { namespace, name } }) => {
+      const desired = gateways.slice(0, room).map(({ metadata: { namespace, name } }) => {
         const { refusal, referenceProblem } = this.#validate(policy)
         const targetProblem = targets.map((target) => this.#findTargetProblem(target)).find(Boolean)
         return {
@@ -66,7 +69,7 @@ export class BackendTlsPolicies {
         }
       })
       return writeStatus('backendtlspolicies', policy, {
-        ancestors: mergeEntries(this.#round, policy, wanted, present),
+        ancestors: mergeEntries(this.#input, policy, desired, present),
       })
     })
   }
@@ -76,7 +79,7 @@ export class BackendTlsPolicies {
   }
 
   #findTargetProblem({ policy, service, portName }: Target): Problem | undefined {
-    const ports = this.#round.cluster.services.get(service)?.spec.ports ?? []
+    const ports = this.#input.cluster.services.get(service)?.spec.ports ?? []
     if (portName !== undefined && !ports.some(({ name }) => name === portName)) {
       return { reason: 'TargetNotFound', message: `Service ${service} has no port named ${portName}` }
     }
@@ -86,13 +89,13 @@ export class BackendTlsPolicies {
   }
 
   #validate(policy: BackendTlsPolicy): Validation {
-    const validation = this.#validations.get(policy) ?? validate(this.#round.cluster, policy)
+    const validation = this.#validations.get(policy) ?? validate(this.#input.cluster, policy)
     this.#validations.set(policy, validation)
     return validation
   }
 }
 
-function targetsOf(policy: BackendTlsPolicy): Target[] {
+function listTargets(policy: BackendTlsPolicy): Target[] {
   return policy.spec.targetRefs
     .filter((each) => refersTo(each, 'Service'))
     .map((each) => ({ policy, service: `${policy.metadata.namespace}/${each.name}`, portName: each.sectionName }))
@@ -100,20 +103,20 @@ function targetsOf(policy: BackendTlsPolicy): Target[] {
 
 function validate(cluster: Cluster, policy: BackendTlsPolicy): Validation {
   const { hostname, caCertificateRefs = [], wellKnownCACertificates, subjectAltNames = [] } = policy.spec.validation
-  const results = caCertificateRefs.map((reference) => readAuthority(cluster, policy, reference))
+  const results = caCertificateRefs.map((reference) => readCaCertificate(cluster, policy, reference))
   const ca = results.filter((each) => typeof each === 'string').join('\n')
   const referenceProblem = results.find((each) => typeof each !== 'string')
-  const refusal = [
+  const rejection = [
     subjectAltNames.length > 0 && { reason: 'Invalid', message: 'subjectAltNames is not supported' },
     results.length > 0 && ca === '' && { reason: 'NoValidCACertificate', message: 'No caCertificateRef is valid' },
     results.length === 0 &&
       wellKnownCACertificates !== 'System' && { reason: 'Invalid', message: 'wellKnownCACertificates must be System' },
   ].find((problem) => problem !== false)
-  const tls = refusal || referenceProblem ? 'invalid' : { servername: hostname, ...(ca && { ca }) }
-  return { tls, refusal, referenceProblem }
+  const tls = rejection || referenceProblem ? 'invalid' : { servername: hostname, ...(ca && { ca }) }
+  return { tls, refusal: rejection, referenceProblem }
 }
 
-function readAuthority(cluster: Cluster, policy: BackendTlsPolicy, reference: Reference): string | Problem {
+function readCaCertificate(cluster: Cluster, policy: BackendTlsPolicy, reference: Reference): string | Problem {
   const { kind, name } = reference
   if (!refersTo(reference, 'ConfigMap')) return { reason: 'InvalidKind', message: `${kind} ${name} is not a ConfigMap` }
   const reason = 'InvalidCACertificateRef'

@@ -17,7 +17,7 @@ export interface ResolvedBackend {
 
 export type BackendResolver = (route: HttpRoute, reference: Reference) => ResolvedBackend | Problem
 
-/** A resolver for one round. Routes to the same port of a Service share one list of endpoints. */
+/** A resolver for one reconciliation. Routes to the same port of a Service share one list of endpoints. */
 export function createBackendResolver(cluster: Cluster, policies: BackendTlsPolicies): BackendResolver {
   const endpointsByPort = new Map<ServicePort, Endpoint[]>()
   return (route, reference) => {
@@ -45,7 +45,7 @@ export function createBackendResolver(cluster: Cluster, policies: BackendTlsPoli
   }
 }
 
-/** The ports of a slice have the pods' numbers, so only the name connects them to the port of the Service. */
+/** A slice has the pods' port numbers, so only the port name links it to the Service's port. */
 function listReadyEndpoints(slices: readonly EndpointSlice[], servicePort: ServicePort): Endpoint[] {
   return slices.flatMap(({ addressType, ports, endpoints }) => {
     const port = ports?.find(({ name = '' }) => name === (servicePort.name ?? ''))?.port

@@ -15,23 +15,23 @@ const parsedSecrets = new WeakMap<DataObject, ListenerCertificate | Problem>()
 
 /** The hostnames of all listeners that request a generated certificate. */
 export function listGeneratedHostnames(gateways: readonly Gateway[]): string[] {
-  return gateways.flatMap(({ spec }) => spec.listeners.flatMap((listener) => generatedHostnameOf(listener) ?? []))
+  return gateways.flatMap(({ spec }) => spec.listeners.flatMap((listener) => getHostnameToGenerate(listener) ?? []))
 }
 
 /** The certificate of an HTTPS listener. All references must be valid, and the first one is served. */
-export function resolveCertificate(round: Round, gateway: Gateway, listener: Listener): ListenerCertificate | Problem {
-  const referenced = (listener.tls?.certificateRefs ?? []).map((each) => resolveReference(round, gateway, each))
+export function resolveCertificate(input: Round, gateway: Gateway, listener: Listener): ListenerCertificate | Problem {
+  const referenced = (listener.tls?.certificateRefs ?? []).map((each) => resolveReference(input, gateway, each))
   const found =
     referenced.find(isProblem) ??
     referenced[0] ??
-    round.generated.get(generatedHostnameOf(listener) ?? '') ??
+    input.generated.get(getHostnameToGenerate(listener) ?? '') ??
     `The listener needs certificateRefs, or a hostname and the TLS option "${CERTIFICATE_OPTION}: generated"`
   return typeof found === 'string' ? { reason: INVALID_TLS_CONFIG, message: found } : found
 }
 
-function generatedHostnameOf({ protocol, hostname, tls }: Listener): string | undefined {
-  const isAsked = protocol === 'HTTPS' && tls?.options?.[CERTIFICATE_OPTION] === 'generated'
-  return isAsked && !tls.certificateRefs?.length ? hostname : undefined
+function getHostnameToGenerate({ protocol, hostname, tls }: Listener): string | undefined {
+  const isRequested = protocol === 'HTTPS' && tls?.options?.[CERTIFICATE_OPTION] === 'generated'
+  return isRequested && !tls.certificateRefs?.length ? hostname : undefined
 }
 
 function resolveReference({ cluster }: Round, gateway: Gateway, reference: Reference): ListenerCertificate | Problem {

@@ -8,8 +8,8 @@ import { condition, mergeConditions, type Problem, writeStatus } from './status.
 const TESTED_RELEASES = ['v1.6', 'v1.7']
 
 /**
- * Each claim makes the conformance suite run that feature's tests. Misdirected requests are detected but not claimed, because
- * their test needs HTTP/2. The API wants the names sorted.
+ * The conformance suite runs the tests of each listed feature. Misdirected requests are detected but not listed,
+ * because their test needs HTTP/2. The API requires sorted names.
  */
 const SUPPORTED_FEATURES = [
   'BackendTLSPolicy',
@@ -38,24 +38,24 @@ export const NO_PARAMETERS: Problem = { reason: 'InvalidParameters', message: 'p
 
 /** The Gateways whose class this controller has accepted, oldest first. */
 export function listOwnGateways(cluster: Cluster, controllerName: string): Gateway[] {
-  const accepted = listOwnClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
+  const accepted = listManagedClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
   const names = new Set(accepted.map(({ metadata }) => metadata.name))
   return oldestFirst(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
 }
 
-/** Brings the status of this controller's classes up to date. */
-export function writeClassStatuses(round: Round): Write[] {
-  return listOwnClasses(round.cluster, round.settings.controllerName).flatMap((each) => {
-    const wanted = [
+/** The writes that update the status of this controller's classes. */
+export function writeClassStatuses(input: Round): Write[] {
+  return listManagedClasses(input.cluster, input.settings.controllerName).flatMap((each) => {
+    const desired = [
       condition('Accepted', each.spec.parametersRef && NO_PARAMETERS),
-      condition('SupportedVersion', findVersionProblem(round.cluster)),
+      condition('SupportedVersion', findVersionProblem(input.cluster)),
     ]
-    const conditions = mergeConditions(round, each, wanted, each.status?.conditions)
+    const conditions = mergeConditions(input, each, desired, each.status?.conditions)
     return writeStatus('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })
   })
 }
 
-function listOwnClasses(cluster: Cluster, controllerName: string): GatewayClass[] {
+function listManagedClasses(cluster: Cluster, controllerName: string): GatewayClass[] {
   return cluster.gatewayClasses.filter(({ spec }) => spec.controllerName === controllerName)
 }
 

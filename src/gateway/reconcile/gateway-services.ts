@@ -28,15 +28,15 @@ export interface GatewayService extends Reachability {
 
 /** Plans one Service for each Gateway, in the gateway's own namespace, and deletes those whose Gateway is gone. */
 export function planServices(
-  round: Round,
+  input: Round,
   gateways: readonly ResolvedGateway[],
 ): { services: GatewayService[]; writes: Write[] } {
-  const { namespace, controllerName } = round.settings
-  const own = [...round.cluster.services.values()].filter(
+  const { namespace, controllerName } = input.settings
+  const own = [...input.cluster.services.values()].filter(
     ({ metadata }) => metadata.namespace === namespace && metadata.annotations?.[CONTROLLER] === controllerName,
   )
   const podPorts = new PodPorts(own)
-  const services = gateways.map((gateway) => planService(round, gateway, podPorts))
+  const services = gateways.map((gateway) => planService(input, gateway, podPorts))
   const needed = new Set(services.map(({ name }) => name))
   const deletions = own
     .filter(({ metadata }) => !needed.has(metadata.name) && metadata.deletionTimestamp === undefined)
@@ -58,8 +58,9 @@ function planService({ cluster, settings }: Round, gateway: ResolvedGateway, pod
   const key = `${settings.namespace}/${name}`
   const present = cluster.services.get(key)
   // A Gateway that has become invalid keeps its Service, and with it its address.
-  const writes = ports.length === 0 ? [] : writeService(describeService(settings, gateway.object, name, ports), present)
-  const addresses = present ? addressesOf(present) : []
+  const writes =
+    ports.length === 0 ? [] : planServiceWrite(describeService(settings, gateway.object, name, ports), present)
+  const addresses = present ? getAddresses(present) : []
   const pending = [
     ports.length < numbers.size && { reason: 'NoResources', message: "The gateway's pods have no free port" },
     writes.length > 0 && { reason: 'Pending', message: `Service ${key} is being written. Errors are in the log` },
@@ -89,10 +90,10 @@ function describeService(settings: GatewaySettings, gateway: Gateway, name: stri
   return { metadata: { namespace, name, labels, annotations }, spec: { type, selector, ports, ...trafficPolicy } }
 }
 
-function writeService(wanted: ReturnType<typeof describeService>, present: Service | undefined): Write[] {
-  const { metadata, spec } = wanted
+function planServiceWrite(desired: ReturnType<typeof describeService>, present: Service | undefined): Write[] {
+  const { metadata, spec } = desired
   const path = `/api/v1/namespaces/${metadata.namespace}/services`
-  if (present === undefined) return [{ id: metadata.name, method: 'POST', path, body: wanted }]
+  if (present === undefined) return [{ id: metadata.name, method: 'POST', path, body: desired }]
 
   const { resourceVersion, labels: oldLabels = {}, annotations: old = {} } = present.metadata
   const { type, selector: oldSelector = {} } = present.spec
@@ -105,13 +106,13 @@ function writeService(wanted: ReturnType<typeof describeService>, present: Servi
   return [{ id: metadata.name, method: 'PATCH', path: `${path}/${metadata.name}`, body }]
 }
 
-/** A merge patch that sets the wanted keys and removes our other ones. Undefined if nothing changes. */
-function diff(present: StringMap, wanted: StringMap, ownKeys: readonly string[] = []): object | undefined {
-  const changed = [...ownKeys, ...Object.keys(wanted)].filter((key) => present[key] !== wanted[key])
-  return changed.length === 0 ? undefined : Object.fromEntries(changed.map((key) => [key, wanted[key] ?? null]))
+/** A merge patch that sets the desired keys and removes our other keys. Undefined if nothing changes. */
+function diff(present: StringMap, desired: StringMap, ownKeys: readonly string[] = []): object | undefined {
+  const changed = [...ownKeys, ...Object.keys(desired)].filter((key) => present[key] !== desired[key])
+  return changed.length === 0 ? undefined : Object.fromEntries(changed.map((key) => [key, desired[key] ?? null]))
 }
 
-function addressesOf({ spec, status }: Service): readonly string[] {
+function getAddresses({ spec, status }: Service): readonly string[] {
   if (spec.type !== 'LoadBalancer') return spec.clusterIPs ?? []
   return (status?.loadBalancer?.ingress ?? []).flatMap(({ ip, hostname }) => ip ?? hostname ?? [])
 }

@@ -12,7 +12,7 @@ const MAX_ADDRESSES = 16
 
 export interface ResolvedGateway {
   readonly object: Gateway
-  /** Why it is refused as a whole. */
+  /** Why the whole Gateway is rejected. */
   readonly problem: Problem | undefined
   readonly listeners: readonly ResolvedListener[]
 }
@@ -23,14 +23,14 @@ export interface Reachability {
   readonly pending: Problem | undefined
 }
 
-export function resolveGateway(round: Round, object: Gateway): ResolvedGateway {
+export function resolveGateway(input: Round, object: Gateway): ResolvedGateway {
   const problem = findUnsupportedField(object)
-  const listeners = object.spec.listeners.map((listener) => resolveListener(round, object, listener, problem))
+  const listeners = object.spec.listeners.map((listener) => resolveListener(input, object, listener, problem))
   return { object, problem, listeners }
 }
 
 export function writeGatewayStatus(
-  round: Round,
+  input: Round,
   gateway: ResolvedGateway,
   { addresses, pending }: Reachability,
   countRoutes: (listener: ResolvedListener) => number,
@@ -42,17 +42,17 @@ export function writeGatewayStatus(
     addresses: addresses
       .slice(0, MAX_ADDRESSES)
       .map((value) => ({ type: isIP(value) ? 'IPAddress' : 'Hostname', value })),
-    conditions: mergeConditions(round, object, [acceptedCondition(gateway), programmed], object.status?.conditions),
+    conditions: mergeConditions(input, object, [acceptedCondition(gateway), programmed], object.status?.conditions),
     listeners: listeners.map((listener) => {
       const { spec, supportedKinds } = listener
       const present = object.status?.listeners?.find(({ name }) => name === spec.name)
-      const conditions = mergeConditions(round, object, listener.conditions, present?.conditions)
+      const conditions = mergeConditions(input, object, listener.conditions, present?.conditions)
       return { name: spec.name, supportedKinds, attachedRoutes: countRoutes(listener), conditions }
     }),
   })
 }
 
-/** Ignoring one of these would publish the Gateway at another address, or with less protection, than its owner asked for. */
+/** Ignoring these fields would publish the Gateway at another address, or with less protection, than requested. */
 function findUnsupportedField({ spec }: Gateway): Problem | undefined {
   if (spec.infrastructure?.parametersRef) return NO_PARAMETERS
   if (spec.addresses?.length) return { reason: 'UnsupportedAddress', message: 'spec.addresses is not supported' }

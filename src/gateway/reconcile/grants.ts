@@ -3,12 +3,14 @@ import { GATEWAY_GROUP, type Reference } from '../kubernetes/gateway-api.ts'
 import type { KubeObject } from '../kubernetes/objects.ts'
 import type { Problem } from './status.ts'
 
-/** The namespace that a reference of `owner` points into. */
 export function namespaceOf(reference: Reference, owner: KubeObject): string {
   return reference.namespace ?? owner.metadata.namespace ?? ''
 }
 
-/** A reference into another namespace needs a ReferenceGrant there. The problem does not reveal whether the target exists. */
+/**
+ * A reference into another namespace needs a ReferenceGrant there. The result does not reveal whether the target
+ * exists.
+ */
 export function findMissingGrant(
   cluster: Cluster,
   ownerKind: 'Gateway' | 'HTTPRoute',

@@ -21,16 +21,16 @@ export interface ResolvedListener {
   readonly conditions: readonly Condition[]
 }
 
-/** Validates a listener. `gatewayProblem` is the reason why its whole Gateway is refused, if it is. */
+/** Validates a listener. `gatewayProblem` is set if its whole Gateway is rejected. */
 export function resolveListener(
-  round: Round,
+  input: Round,
   gateway: Gateway,
   spec: Listener,
   gatewayProblem: Problem | undefined,
 ): ResolvedListener {
   const isSupported = PROTOCOLS.includes(spec.protocol)
   const conflict = isSupported ? findConflict(gateway, spec) : undefined
-  const refusal = isSupported ? conflict : { reason: 'UnsupportedProtocol', message: 'Use HTTP or HTTPS' }
+  const rejection = isSupported ? conflict : { reason: 'UnsupportedProtocol', message: 'Use HTTP or HTTPS' }
 
   const kinds = spec.allowedRoutes.kinds?.length ? spec.allowedRoutes.kinds : [HTTP_ROUTE]
   const kindProblem = kinds.every(isHttpRoute)
@@ -38,23 +38,23 @@ export function resolveListener(
     : { reason: 'InvalidRouteKinds', message: 'Only HTTPRoute is supported' }
   const supportedKinds = isSupported && kinds.some(isHttpRoute) ? [HTTP_ROUTE] : []
 
-  const certificate = spec.protocol === 'HTTPS' ? resolveCertificate(round, gateway, spec) : undefined
+  const certificate = spec.protocol === 'HTTPS' ? resolveCertificate(input, gateway, spec) : undefined
   const tlsProblem = isProblem(certificate) ? certificate : undefined
   const configProblem = tlsProblem?.reason === INVALID_TLS_CONFIG ? tlsProblem : undefined
-  const obstacle = gatewayProblem ?? refusal ?? tlsProblem ?? (supportedKinds.length === 0 ? kindProblem : undefined)
+  const blocker = gatewayProblem ?? rejection ?? tlsProblem ?? (supportedKinds.length === 0 ? kindProblem : undefined)
   return {
     spec,
     hostname: spec.hostname ?? ANY_HOST,
-    isAccepted: !gatewayProblem && !refusal,
-    isProgrammed: !obstacle,
+    isAccepted: !gatewayProblem && !rejection,
+    isProgrammed: !blocker,
     certificate: isProblem(certificate) ? undefined : certificate,
     supportedKinds,
     conditions: [
-      condition('Accepted', refusal),
+      condition('Accepted', rejection),
       condition('ResolvedRefs', configProblem ? kindProblem : (tlsProblem ?? kindProblem)),
-      condition('Programmed', configProblem ?? (obstacle && { reason: 'Invalid', message: obstacle.message })),
+      condition('Programmed', configProblem ?? (blocker && { reason: 'Invalid', message: blocker.message })),
       ...warning('Conflicted', conflict),
-      ...warning('OverlappingTLSConfig', refusal ? undefined : findOverlap(gateway, spec)),
+      ...warning('OverlappingTLSConfig', rejection ? undefined : findOverlap(gateway, spec)),
     ],
   }
 }
@@ -63,7 +63,7 @@ function isHttpRoute({ group, kind }: typeof HTTP_ROUTE): boolean {
   return group === HTTP_ROUTE.group && kind === HTTP_ROUTE.kind
 }
 
-/** The specification forbids picking a winner: all listeners on the port are refused. */
+/** The specification forbids picking a winner, so all listeners on the port are rejected. */
 function findConflict(gateway: Gateway, listener: Listener): Problem | undefined {
   if (othersOnPort(gateway, listener).every(({ protocol }) => protocol === listener.protocol)) return undefined
   return { reason: 'ProtocolConflict', message: `Port ${listener.port} has both HTTP and HTTPS listeners` }

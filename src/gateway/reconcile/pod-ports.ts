@@ -6,8 +6,8 @@ const FIRST_PORT = 10_000
 const PORT_COUNT = 22_000
 
 /**
- * Decides on which port of the pods each port of a Gateway is served. The Services record the decision as `targetPort`, so
- * replicas agree without talking to each other. If two Services claim one port, the older one keeps it.
+ * Assigns a pod port to each Gateway port. The Services record it as `targetPort`, so replicas agree without talking to
+ * each other. If two Services claim one port, the older Service keeps it.
  */
 export class PodPorts {
   readonly #assigned = new Map<string, number>()

@@ -17,16 +17,16 @@ export interface Plan {
   readonly writes: readonly Write[]
 }
 
-/** Computes the plan from the round alone, without I/O. Replicas that see the same objects get the same plan. */
-export function reconcile(round: Round): Plan {
-  const { cluster, settings } = round
-  const gateways = listOwnGateways(cluster, settings.controllerName).map((each) => resolveGateway(round, each))
-  const { services, writes: serviceWrites } = planServices(round, gateways)
+/** Computes the plan from the input alone, without I/O. Replicas that see the same objects get the same plan. */
+export function reconcile(input: Round): Plan {
+  const { cluster, settings } = input
+  const gateways = listOwnGateways(cluster, settings.controllerName).map((each) => resolveGateway(input, each))
+  const { services, writes: serviceWrites } = planServices(input, gateways)
 
-  const policies = new BackendTlsPolicies(round)
+  const policies = new BackendTlsPolicies(input)
   const resolveBackend = createBackendResolver(cluster, policies)
   const gatewaysByKey = new Map(gateways.map((gateway) => [keyOf(gateway.object), gateway]))
-  const routes = oldestFirst(cluster.routes).map((route) => attachRoute(round, route, gatewaysByKey, resolveBackend))
+  const routes = oldestFirst(cluster.routes).map((route) => attachRoute(input, route, gatewaysByKey, resolveBackend))
 
   const attachments = routes.flatMap((route) => route.attachments)
   const byListener = Map.groupBy(attachments, ({ listener }) => listener)
@@ -38,8 +38,8 @@ export function reconcile(round: Round): Plan {
     table: buildTable(services, byListener),
     writes: [
       ...serviceWrites,
-      ...writeClassStatuses(round),
-      ...services.flatMap((service) => writeGatewayStatus(round, service.gateway, service, countRoutes)),
+      ...writeClassStatuses(input),
+      ...services.flatMap((service) => writeGatewayStatus(input, service.gateway, service, countRoutes)),
       ...policies.writeStatuses(gatewaysUsing),
       ...routes.flatMap((route) => route.writes),
     ],

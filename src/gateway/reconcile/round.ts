@@ -2,7 +2,6 @@ import type { CertificatesByHostname } from '../generated-certificates.ts'
 import type { Cluster } from '../kubernetes/cluster.ts'
 import type { GatewaySettings } from '../settings.ts'
 
-/** The input of `reconcile`. */
 export interface Round {
   readonly cluster: Cluster
   readonly settings: GatewaySettings

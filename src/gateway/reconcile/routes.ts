@@ -23,7 +23,7 @@ export interface Attachment {
 
 /** Attaches a route to the listeners of our `gateways` (by `NAMESPACE/NAME`), and brings its status up to date. */
 export function attachRoute(
-  round: Round,
+  input: Round,
   route: HttpRoute,
   gateways: ReadonlyMap<string, ResolvedGateway>,
   resolveBackend: BackendResolver,
@@ -31,7 +31,7 @@ export function attachRoute(
   const parents = (route.spec.parentRefs ?? []).flatMap((parentRef) => {
     const gateway = gateways.get(`${namespaceOf(parentRef, route)}/${parentRef.name}`)
     if (gateway === undefined || parentRef.group !== GATEWAY_GROUP || parentRef.kind !== 'Gateway') return []
-    return { parentRef, gateway: gateway.object, selected: selectListeners(round.cluster, route, parentRef, gateway) }
+    return { parentRef, gateway: gateway.object, selected: selectListeners(input.cluster, route, parentRef, gateway) }
   })
   const rules = parents.length === 0 ? [] : route.spec.rules.map((rule) => resolveRule(route, rule, resolveBackend))
   const unsupported = rules.every((rule) => rule.unsupported) ? rules[0]?.unsupported : undefined
@@ -46,15 +46,15 @@ export function attachRoute(
   }
 
   const entries = parents.map(({ parentRef, selected }) => {
-    const refusal = isProblem(selected) ? selected : unsupported
+    const rejection = isProblem(selected) ? selected : unsupported
     const conditions = [
-      condition('Accepted', refusal),
+      condition('Accepted', rejection),
       condition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
-      ...warning('PartiallyInvalid', refusal ? undefined : describeDroppedRules(rules)),
+      ...warning('PartiallyInvalid', rejection ? undefined : describeDroppedRules(rules)),
     ]
     return { parentRef, conditions }
   })
-  const status = { parents: mergeEntries(round, route, entries, route.status?.parents) }
+  const status = { parents: mergeEntries(input, route, entries, route.status?.parents) }
   return { attachments: [...attachments.values()], writes: writeStatus('httproutes', route, status) }
 }
 

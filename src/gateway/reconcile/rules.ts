@@ -19,8 +19,8 @@ export interface ResolvedRule {
 }
 
 /**
- * A rule that needs an unsupported feature is dropped, so that it takes no requests from other routes. With a filter it returns
- * 500 instead: skipping a filter could skip authentication.
+ * A rule that needs an unsupported feature is dropped, so that it takes no requests from other routes. If it has a
+ * filter, it returns 500 instead, because skipping a filter could skip authentication.
  */
 export function resolveRule(route: HttpRoute, spec: RouteRule, resolveBackend: BackendResolver): ResolvedRule {
   const { filters = [], backendRefs = [], timeouts } = spec

@@ -4,7 +4,7 @@ import type { Condition, KubeObject } from '../kubernetes/objects.ts'
 import type { Write } from '../kubernetes/writer.ts'
 import type { Round } from './round.ts'
 
-/** Conditions of these types are removed when they no longer apply. All others belong to somebody else. */
+/** Conditions of these types are removed when they no longer apply. All other types belong to someone else. */
 const OWN_TYPES = new Set([
   'Accepted',
   'Programmed',
@@ -15,13 +15,12 @@ const OWN_TYPES = new Set([
   'PartiallyInvalid',
 ])
 
-/** Why something is not valid: a reason that the Gateway API defines, and a sentence for people. */
+/** Why something is invalid: a reason that the Gateway API defines, and a readable message. */
 export interface Problem {
   readonly reason: string
   readonly message: string
 }
 
-/** Tells a problem from the requested value. */
 export function isProblem(value: object | undefined): value is Problem {
   return value !== undefined && 'reason' in value
 }
@@ -38,42 +37,42 @@ export function warning(type: string, problem: Problem | undefined): Condition[]
 
 /** Updates the present conditions, keeping their order. `lastTransitionTime` moves only when a status flips. */
 export function mergeConditions(
-  round: Round,
+  input: Round,
   object: KubeObject,
-  wanted: readonly Condition[],
+  desired: readonly Condition[],
   present: readonly Condition[] = [],
 ): Condition[] {
-  const kept = present.filter(({ type }) => !OWN_TYPES.has(type) || wanted.some((each) => each.type === type))
+  const kept = present.filter(({ type }) => !OWN_TYPES.has(type) || desired.some((each) => each.type === type))
   const merged = new Map(kept.map((each) => [each.type, each]))
-  for (const { type, status, reason, message } of wanted) {
+  for (const { type, status, reason, message } of desired) {
     const old = merged.get(type)
-    const lastTransitionTime = (old?.status === status && old.lastTransitionTime) || round.now
+    const lastTransitionTime = (old?.status === status && old.lastTransitionTime) || input.now
     const observedGeneration = object.metadata.generation
     merged.set(type, { type, status, reason, message, observedGeneration, lastTransitionTime })
   }
   return [...merged.values()]
 }
 
-/** Updates our entries in `parents` or `ancestors`. Entries of other controllers keep their content and their place. */
+/** Updates our entries in `parents` or `ancestors`. Other controllers' entries keep their content and position. */
 export function mergeEntries(
-  round: Round,
+  input: Round,
   object: KubeObject,
-  wanted: readonly Omit<ControllerStatus, 'controllerName'>[],
+  desired: readonly Omit<ControllerStatus, 'controllerName'>[],
   present: readonly ControllerStatus[] = [],
 ): ControllerStatus[] {
-  const { controllerName } = round.settings
-  const remaining = new Map(wanted.map((entry) => [referenceKeyOf(entry), entry]))
+  const { controllerName } = input.settings
+  const remaining = new Map(desired.map((entry) => [getReferenceKey(entry), entry]))
   const take = (key: string, old?: ControllerStatus): ControllerStatus[] => {
     const entry = remaining.get(key)
     if (entry === undefined) return []
     remaining.delete(key)
-    return [{ controllerName, ...entry, conditions: mergeConditions(round, object, entry.conditions, old?.conditions) }]
+    return [{ controllerName, ...entry, conditions: mergeConditions(input, object, entry.conditions, old?.conditions) }]
   }
-  const kept = present.flatMap((old) => (old.controllerName === controllerName ? take(referenceKeyOf(old), old) : old))
+  const kept = present.flatMap((old) => (old.controllerName === controllerName ? take(getReferenceKey(old), old) : old))
   return [...kept, ...[...remaining.keys()].flatMap((key) => take(key))]
 }
 
-function referenceKeyOf({ parentRef, ancestorRef }: Omit<ControllerStatus, 'controllerName'>): string {
+function getReferenceKey({ parentRef, ancestorRef }: Omit<ControllerStatus, 'controllerName'>): string {
   const { namespace, name, sectionName, port } = parentRef ?? ancestorRef ?? {}
   return JSON.stringify([namespace, name, sectionName, port])
 }

@@ -5,7 +5,7 @@ import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
-import { readWhole, sendHttp, type TransportError } from '../../base/net/http-transport.ts'
+import { readWhole, sendHttp, type TransportError, type TransportRequest } from '../../base/net/http-transport.ts'
 import type { Credentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
@@ -14,34 +14,34 @@ import { readEventStream, type ServerSentEvent } from './event-stream.ts'
 import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
 import type { Trust } from './trust.ts'
 
-const RESPONSE_LIMIT_MS = 60_000
-/** Streams of events say something at least this often, else they are taken for dead. */
-const SILENCE_LIMIT_MS = 60_000
-/** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
-const TRANSFER_SILENCE_MS = 300_000
+const RESPONSE_TIMEOUT_MS = 60_000
+/** An event stream that is idle for longer is considered dead. */
+const EVENT_IDLE_TIMEOUT_MS = 60_000
+/** A large transfer may pause while it is processed. This matches the mirror's own timeout. */
+const TRANSFER_IDLE_TIMEOUT_MS = 300_000
 const MAX_BODY_BYTES = 64_000_000
 
-/** Values of a query; undefined ones are left out. */
+/** Undefined values are omitted. */
 export type Query = Readonly<Record<string, string | number | undefined>>
 
 export interface AdminRequest<Schema extends z.ZodType> {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** Parts of the path below `admin/api/v1/`, as they are. */
+  /** The path segments below `admin/api/v1/`, not yet encoded. */
   readonly path: readonly string[]
   readonly query?: Query
   /** Sent as JSON. */
   readonly body?: unknown
   /** The schema of a successful response. */
   readonly schema: Schema
-  /** A status other than 2xx that comes with the same document. */
+  /** A status other than 2xx whose body has the same schema. */
   readonly alsoStatus?: number
   /** Milliseconds until the response is complete; default 60 seconds. */
-  readonly limitMs?: number
+  readonly timeoutMs?: number
 }
 
-interface Sending {
+interface SendOptions {
   readonly signal: AbortSignal
-  readonly silenceMs?: number
+  readonly idleTimeoutMs?: number
   readonly accept?: string
   readonly upload?: { readonly source: Readable; readonly size: number | undefined }
 }
@@ -61,14 +61,14 @@ export interface AdminClientParts {
   readonly trust: Trust
   /** Default: direct connections. */
   readonly agent?: HttpAgent | undefined
-  /** Of this program. */
+  /** The version of this program. */
   readonly version: string
 }
 
 /**
- * Calls the admin API of one mirror. Every response is parsed by its schema.
- * All methods throw CommandError with words for people: `Unreachable` if the connection failed, `Refusal` for a problem
- * that the API tells, `TooOld` for a request that it does not know.
+ * Calls the admin API of one mirror, and validates each response against its schema. All methods throw a CommandError
+ * with a message for the user: `Unreachable` if the connection failed, `Refusal` for an error response, and `TooOld`
+ * for a request that the mirror does not know.
  */
 export class AdminClient {
   readonly #parts: AdminClientParts
@@ -79,29 +79,32 @@ export class AdminClient {
     this.#agent = parts.agent ?? new (parts.endpoint.isSecure ? HttpsAgent : HttpAgent)({ keepAlive: true })
   }
 
-  /** Where it is, for people. */
+  /** The mirror's address, for messages. */
   get name(): string {
     return this.#parts.endpoint.name
   }
 
   /** Sends one request, without retries. */
   async request<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
-    const signal = AbortSignal.timeout(request.limitMs ?? RESPONSE_LIMIT_MS)
+    const signal = AbortSignal.timeout(request.timeoutMs ?? RESPONSE_TIMEOUT_MS)
     return await this.#read(await this.#send(request, { signal }), request)
   }
 
-  /** Requests a large response that is not JSON. The caller reads its body or aborts. A broken connection throws `Unreachable`. */
+  /**
+   * Requests a large response that is not JSON. The caller must read the body or abort.
+   * @throws Unreachable if the connection breaks
+   */
   async download(
     { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
     signal: AbortSignal,
   ): Promise<{ readonly headers: IncomingHttpHeaders; readonly body: AsyncIterable<Uint8Array> }> {
     const request = { path, query, schema: z.never() }
-    const response = await this.#send(request, { signal, silenceMs: TRANSFER_SILENCE_MS, accept: '*/*' })
+    const response = await this.#send(request, { signal, idleTimeoutMs: TRANSFER_IDLE_TIMEOUT_MS, accept: '*/*' })
     if (response.statusCode !== 200) return await this.#read(response, request)
-    return { headers: response.headers, body: this.#bytesOf(response) }
+    return { headers: response.headers, body: this.#streamBody(response) }
   }
 
-  async *#bytesOf(response: IncomingMessage): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#streamBody(response: IncomingMessage): AsyncGenerator<Uint8Array, void, undefined> {
     try {
       yield* response
     } catch (error) {
@@ -110,22 +113,22 @@ export class AdminClient {
     }
   }
 
-  /** Sends something large as it comes; `size` in bytes, where it is known. `source` is destroyed. */
+  /** Streams a large request body, and destroys `source` afterward. `size` is in bytes, if known. */
   async upload<Schema extends z.ZodType>(
     request: Pick<AdminRequest<Schema>, 'path' | 'query' | 'schema'>,
     {
       source,
       size,
       signal,
-      silenceMs = TRANSFER_SILENCE_MS,
-    }: NonNullable<Sending['upload']> & Pick<Sending, 'signal' | 'silenceMs'>,
+      idleTimeoutMs = TRANSFER_IDLE_TIMEOUT_MS,
+    }: NonNullable<SendOptions['upload']> & Pick<SendOptions, 'signal' | 'idleTimeoutMs'>,
   ): Promise<z.output<Schema>> {
     try {
       const upload = { source, size }
-      const response = await this.#send({ ...request, method: 'POST' }, { signal, silenceMs, upload })
+      const response = await this.#send({ ...request, method: 'POST' }, { signal, idleTimeoutMs, upload })
       return await this.#read(response, request)
     } finally {
-      // A refusal may come long before all is sent.
+      // A rejection may arrive long before the upload is complete.
       source.destroy()
     }
   }
@@ -140,9 +143,9 @@ export class AdminClient {
       const parsed = request.schema.safeParse(body)
       if (parsed.success) return parsed.data
       const problem = Problem.safeParse(body)
-      if (!problem.success) throw await this.#explainOddResponse(status, body, parsed.error)
+      if (!problem.success) throw await this.#explainSchemaMismatch(status, body, parsed.error)
     }
-    throw this.#refusal(status, body)
+    throw this.#toError(status, body)
   }
 
   /** Requests all pages of a list, one after the other. */
@@ -162,15 +165,18 @@ export class AdminClient {
     } while (cursor !== undefined)
   }
 
-  /** Messages of a stream until it ends or breaks; breaks throw `Unreachable`. Ending the loop closes it. */
+  /**
+   * Yields the events of a stream until it ends. Ending the loop closes it.
+   * @throws Unreachable if the stream breaks
+   */
   async *events(path: readonly string[], signal: AbortSignal): AsyncGenerator<ServerSentEvent, void, undefined> {
     const response = await this.#send(
       { path, schema: z.unknown() },
-      { signal, silenceMs: SILENCE_LIMIT_MS, accept: 'text/event-stream' },
+      { signal, idleTimeoutMs: EVENT_IDLE_TIMEOUT_MS, accept: 'text/event-stream' },
     )
     const isStream = /^text\/event-stream\b/.test(response.headers['content-type'] ?? '')
     if (response.statusCode !== 200 || !isStream) {
-      throw this.#refusal(response.statusCode ?? 0, await this.#readBody(response))
+      throw this.#toError(response.statusCode ?? 0, await this.#readBody(response))
     }
     try {
       yield* readEventStream(response)
@@ -183,21 +189,21 @@ export class AdminClient {
   }
 
   /** Tries a renewed token after a 401, because that has the person's current groups. */
-  async #send(request: AdminRequest<z.ZodType>, sending: Sending): Promise<IncomingMessage> {
+  async #send(request: AdminRequest<z.ZodType>, options: SendOptions): Promise<IncomingMessage> {
     const { getToken } = this.#parts.token
     const token = await getToken()
-    const response = await this.#sendWith(token, request, sending)
-    if (response.statusCode !== 401 || sending.upload !== undefined) return response
+    const response = await this.#sendWith(token, request, options)
+    if (response.statusCode !== 401 || options.upload !== undefined) return response
     const next = await getToken(token).catch(() => token)
     if (next === token) return response
     response.destroy()
-    return await this.#sendWith(next, request, sending)
+    return await this.#sendWith(next, request, options)
   }
 
   async #sendWith(
     token: string,
     { method = 'GET', path, query = {}, body }: AdminRequest<z.ZodType>,
-    { signal, silenceMs, accept = 'application/json', upload }: Sending,
+    { signal, idleTimeoutMs, accept = 'application/json', upload }: SendOptions,
   ): Promise<IncomingMessage> {
     const { endpoint, trust, version } = this.#parts
     const { identity } = this.#parts.token
@@ -223,13 +229,20 @@ export class AdminClient {
       ...(upload && { 'content-type': 'application/x-tar' }),
       ...(upload?.size !== undefined && { 'content-length': upload.size }),
     }
-    const request = { method, headers, body: upload?.source ?? content, agent: this.#agent, signal, silenceMs }
+    const request: TransportRequest = {
+      method,
+      headers,
+      body: upload?.source ?? content,
+      agent: this.#agent,
+      signal,
+      silenceMs: idleTimeoutMs,
+    }
     return await sendHttp(target, request).catch((error: TransportError) => {
       throw explainFailure(error, endpoint, trust)
     })
   }
 
-  /** The body as JSON, or as text if it is none. */
+  /** The parsed body, or its text if it is not JSON. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
     const { endpoint, trust } = this.#parts
     const bytes = await readWhole(response, MAX_BODY_BYTES).catch((error: Error) => {
@@ -239,7 +252,7 @@ export class AdminClient {
     return parseJson(bytes) ?? bytes.toString()
   }
 
-  #refusal(status: number, body: unknown): CommandError {
+  #toError(status: number, body: unknown): CommandError {
     const { endpoint, token } = this.#parts
     const { success, data } = Problem.safeParse(body)
     if (status === 401) {
@@ -249,7 +262,7 @@ export class AdminClient {
         data && /\b(?:JWT|identity)\b/.test(data.error) ? `\n${data.error} (request ${data.request_id})` : ''
       return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}${reason}`)
     }
-    // The clients' port knows no other methods than GET and HEAD.
+    // The port for clients allows only GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
       ? explainProblem(endpoint, status, data)
@@ -257,20 +270,20 @@ export class AdminClient {
   }
 
   /** A successful response that does not match its schema, usually from another version. */
-  async #explainOddResponse(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
+  async #explainSchemaMismatch(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
     const { endpoint, version } = this.#parts
     if (typeof body !== 'object') return explainForeignResponse(endpoint, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
-    const theirs = await this.request({ path: ['openapi.json'], schema })
+    const mirrorVersion = await this.request({ path: ['openapi.json'], schema })
       .then(({ info }) => info.version)
       .catch(() => undefined)
-    const place = cause.issues[0]?.path.join('.') ?? ''
+    const field = cause.issues[0]?.path.join('.') ?? ''
     const reason =
-      theirs === undefined || theirs === version
+      mirrorVersion === undefined || mirrorVersion === version
         ? ''
-        : `: the mirror is version ${theirs}, and this command is version ${version}`
+        : `: the mirror is version ${mirrorVersion}, and this command is version ${version}`
     const advice = 'use the same version of terramirror as the mirror'
-    return new CommandError(`a response from ${this.name} cannot be read (${place})${reason}; ${advice}`, { cause })
+    return new CommandError(`a response from ${this.name} cannot be read (${field})${reason}; ${advice}`, { cause })
   }
 }
 

@@ -6,24 +6,23 @@ import { localAddress } from '../../config/address-kinds.ts'
 import type { Config } from '../../config/schema.ts'
 
 export interface Endpoint {
-  /** For people: `https://localhost:8444/`, `unix:/run/terramirror/admin.sock`. */
+  /** For messages: `https://localhost:8444/`, `unix:/run/terramirror/admin.sock`. */
   readonly name: string
   readonly isSecure: boolean
-  /** A port of a machine, or a Unix socket. */
   readonly target: { readonly host: string; readonly port: number } | { readonly socketPath: string }
   /** The name that the certificate must have. */
   readonly serverName: string
-  /** What stands before `admin/api/v1/`: `/`, or the path of a reverse proxy. */
+  /** The prefix before `admin/api/v1/`: `/`, or the path of a reverse proxy. */
   readonly basePath: string
-  /** It is the mirror of the configuration, or another process of this machine. */
+  /** True for the configured mirror, or another process on this machine. */
   readonly isOurs: boolean
-  /** It was found by the configuration: its certificate is one of the files that the configuration names. */
+  /** True if it comes from the configuration, which then also names its certificate file. */
   readonly isConfigured: boolean
 }
 
 /**
- * The endpoint that `--server` names: `https://HOST:PORT/`, `http://` to this machine alone, or `unix:PATH`.
- * @throws CommandError wrong use
+ * Parses `--server`: `https://HOST:PORT/`, `unix:PATH`, or `http://` for this machine only.
+ * @throws CommandError (usage)
  */
 export function parseEndpoint(text: string): Endpoint {
   if (text.startsWith('unix:')) return socketEndpoint(text.slice('unix:'.length).replace(/^\/\/(?=\/)/, ''), false)
@@ -48,7 +47,7 @@ export function parseEndpoint(text: string): Endpoint {
 
 /**
  * The endpoint of the mirror that serves this configuration on this machine.
- * @throws CommandError if the configuration does not tell
+ * @throws CommandError if the admin API is off or has no fixed port
  */
 export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'listen'>): Endpoint {
   if (admin === 'off')
@@ -65,7 +64,7 @@ export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'li
     name: `${isSecure ? 'https' : 'http'}://${shown}:${port}/`,
     isSecure,
     target: { host, port },
-    // Every certificate that we make ourselves has it.
+    // Every generated certificate has this name.
     serverName: 'localhost',
     basePath: '/',
     isOurs: true,

@@ -2,7 +2,7 @@ import type { Readable } from 'node:stream'
 import { createParser } from 'eventsource-parser'
 
 export interface ServerSentEvent {
-  /** `message` where the stream names none. */
+  /** Defaults to `message`. */
   readonly event: string
   readonly data: string
 }
@@ -10,8 +10,8 @@ export interface ServerSentEvent {
 const MAX_MESSAGE_CHARACTERS = 4_000_000
 
 /**
- * Reads `text/event-stream`; comments and unfinished messages are dropped. Ending the loop destroys the stream.
- * @throws Error for a message of unreasonable length, and what the stream throws
+ * Reads `text/event-stream`, dropping comments and unfinished messages. Ending the loop destroys the stream.
+ * @throws Error if a message is too long, or any error of the stream
  */
 export async function* readEventStream(stream: Readable): AsyncGenerator<ServerSentEvent, void, undefined> {
   const events: ServerSentEvent[] = []
@@ -19,7 +19,7 @@ export async function* readEventStream(stream: Readable): AsyncGenerator<ServerS
   const parser = createParser({
     maxBufferSize: MAX_MESSAGE_CHARACTERS,
     onEvent: ({ event = 'message', data }) => events.push({ event, data }),
-    // Fields that nobody knows are no reason to stop.
+    // Ignore unknown fields.
     onError: ({ type }) => {
       isTooLong ||= type === 'max-buffer-size-exceeded'
     },

@@ -4,21 +4,21 @@ import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import type { Trust } from './trust.ts'
 
-/** Where the API is below its endpoint. */
+/** Relative to the endpoint. */
 export const API_PATH = 'admin/api/v1/'
 
-/** How earlier releases reject a feature that they lack, where they take it for invalid input. */
+/** The messages with which older releases reject a missing feature as invalid input. */
 const OLD_SYMPTOMS = {
   'git repositories': /not (?:an|a provider) address: "(?:[^"/]+\/)?git::|record git-bundles\/\S+ belongs to no export/,
   publishing: /body: needs a Content-Length/,
 }
 
-/** The connection failed or broke: it may be better in a moment. */
+/** The connection failed or broke. A retry may succeed. */
 export class Unreachable extends CommandError {
   override readonly name = 'Unreachable'
 }
 
-/** The admin API said no. A request that is wrong in itself (400) is wrong use. */
+/** The admin API rejected the request. Status 400 counts as a usage error. */
 export class Refusal extends CommandError {
   override readonly name = 'Refusal'
   readonly status: number
@@ -37,7 +37,7 @@ export class Refusal extends CommandError {
 /** The mirror does not know a part of the request. */
 export class TooOld extends CommandError {
   override readonly name = 'TooOld'
-  /** What it does not know, such as `query.version`. */
+  /** The unsupported parts, such as `query.version`. */
   readonly unknown: readonly string[]
 
   constructor(mirror: string, unknown: readonly string[] = []) {
@@ -67,7 +67,7 @@ const SMALL_REQUEST_BYTES = 8_000
 const RAISE_LIMIT =
   'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
 
-/** The words for a connection that failed: what, where, and what to do. */
+/** Describes a failed connection, with the address and what to do. */
 export function explainFailure(error: TransportError, endpoint: Endpoint, { trusted }: Trust): CommandError {
   const { code = '', message, sentBytes = 0 } = error
   const { name } = endpoint
@@ -116,7 +116,7 @@ function explainCertificate(code: string, message: string, name: string, trusted
   return `the certificate of ${name} is not trusted (${code}); trusted CAs: ${trusted}. Is this the configuration of the running mirror (--config FILE)? Otherwise pass --ca-file FILE; the mirror's own CA is tls/ca.pem in its stateDir`
 }
 
-/** Explains a response that did not come from the admin API; `status` and `body` as they came. */
+/** Explains a response that did not come from the admin API. */
 export function explainForeignResponse({ name }: Endpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)

@@ -16,17 +16,17 @@ import { findToken, type TokenOptions } from './token.ts'
 import type { Trust } from './trust.ts'
 import { findTrust } from './trust.ts'
 
-const PROBE_LIMIT_MS = 5_000
+const PROBE_TIMEOUT_MS = 5_000
 
 export interface AdminOptions extends ConfigOptions, TokenOptions {
   readonly server?: string
   readonly local?: boolean
   readonly caFile?: string
-  /** For programs: JSON on standard output. */
+  /** Print JSON to standard output. */
   readonly json: boolean
 }
 
-const WHERE = `
+const COMMON_HELP = `
 Finding the mirror:
   Without --server, the configuration gives the address of the admin API, by default https://localhost:8444/.
   The first token found is used: --token, --token-file, ${ADMIN_TOKEN_VARIABLE}, and for a mirror on this machine,
@@ -37,7 +37,7 @@ Exit codes:
   0 success   1 the command or some items failed   2 usage error   130 interrupted
 `
 
-/** Adds the options by which a command finds its mirror's admin API, its notes and examples, and what all commands have in common. */
+/** Adds the options for finding the admin API, the command's notes and examples, and the common help text. */
 export function addAdminOptions(command: Command, examples: readonly string[], notes?: string): Command {
   if (notes !== undefined) command.addHelpText('after', notes)
   return addConfigOptions(command)
@@ -49,11 +49,11 @@ export function addAdminOptions(command: Command, examples: readonly string[], n
     .option('--audience <text>', "for the OIDC token of a GitHub Actions job; default: the mirror's URL, else --server")
     .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')
     .option('--json', 'print the result as JSON', false)
-    .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${WHERE}`)
+    .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${COMMON_HELP}`)
 }
 
 /**
- * A client of the mirror that the options name. Of the configuration only what this needs is read.
+ * Creates a client for the mirror that the options name. Reads only the settings that it needs.
  * @throws CommandError, MirrorError `CONFIGURATION`
  */
 export async function openAdminClient(command: Command, options: AdminOptions): Promise<AdminClient> {
@@ -66,7 +66,7 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
       endpoint: { ...parseEndpoint(mirror.adminUrl), serverName: 'localhost' },
       token: { getToken: async () => mirror.token, source: 'the built-in mirror' },
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
-      version: versionOf(command),
+      version: getProgramVersion(command),
     })
   }
   if (options.mirror !== undefined && server === undefined) {
@@ -86,19 +86,19 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
   const found = await findToken(options, config, endpoint, signIn?.credentials)
   const trust = await findTrust(endpoint, config, caFile, signIn?.ca)
   const agent = await findProxyAgent(endpoint, trust)
-  return new AdminClient({ endpoint, token: found, trust, agent, version: versionOf(command) })
+  return new AdminClient({ endpoint, token: found, trust, agent, version: getProgramVersion(command) })
 }
 
 /** The version alone, without the commit that follows it. */
-function versionOf(command: Command): string {
-  if (command.parent !== null) return versionOf(command.parent)
+function getProgramVersion(command: Command): string {
+  if (command.parent !== null) return getProgramVersion(command.parent)
   const [version = ''] = (command.version() ?? '').split(' ')
   return version
 }
 
 /**
- * Connections through the proxy of the environment, as the client's commands make them. Undefined for a direct connection. The
- * admin API is often on a port or network that the proxy cannot reach, so the proxy is tried first, without the token.
+ * An agent for the environment's proxy, as the client commands use it, or undefined for a direct connection. The proxy
+ * often cannot reach the admin API's port or network, so it is probed first, without the token.
  */
 async function findProxyAgent({ name, isOurs }: Endpoint, { options }: Trust): Promise<Agent | undefined> {
   if (isOurs) return undefined
@@ -108,8 +108,8 @@ async function findProxyAgent({ name, isOurs }: Endpoint, { options }: Trust): P
     const agent = createAgent(url, options)
     const response = await sendHttp(url, {
       agent,
-      connectMs: PROBE_LIMIT_MS,
-      signal: AbortSignal.timeout(PROBE_LIMIT_MS),
+      connectMs: PROBE_TIMEOUT_MS,
+      signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
     })
     response.destroy()
     if (response.statusCode === 401) return agent

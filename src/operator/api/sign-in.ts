@@ -10,18 +10,18 @@ export interface SignInOptions {
   readonly audience?: string
 }
 
-/** What this user or job has as a client of the mirror. */
+/** The credentials that this user or job has as a client of the mirror. */
 export interface SignIn {
   readonly credentials: Credentials | undefined
-  /** The private CA that a login remembers, as PEM. */
+  /** The private CA stored with the login, as PEM. */
   readonly ca: readonly string[]
 }
 
 /**
- * Finds the credentials that client commands would use, for an identity with an admin role. They go to the admin API of `--server` only if it
- * has their mirror's host name, or if `--mirror` says that it belongs to that mirror. Any other admin API gets at most a token
- * of GitHub Actions with its own URL as the audience.
- * @throws CommandError wrong use
+ * Finds the credentials that client commands would use, for an identity with an admin role. They are sent to `--server`
+ * only if it has their mirror's host name, or if `--mirror` ties it to that mirror. Any other admin API gets at most a
+ * GitHub Actions token with its own URL as the audience.
+ * @throws CommandError (usage)
  */
 export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Promise<SignIn> {
   const { env } = process

@@ -16,10 +16,10 @@ export interface TokenOptions extends SignInOptions {
 }
 
 /**
- * Finds the token: `--token`, `--token-file`, the variable, and for a mirror of this machine `admin.token` of the
- * configuration and `admin-token` in `stateDir`. Those two go to no other machine. `signedIn` comes last, or with `--mirror`
- * before those two.
- * @throws CommandError that says where it looked; never with a token
+ * Looks for the token in `--token`, `--token-file` and the environment variable. For a mirror on this machine only, it
+ * then tries the `admin.token` setting and `admin-token` in `stateDir`. `signedIn` comes last, or before those two with
+ * `--mirror`.
+ * @throws CommandError that says where it looked, and never contains a token
  */
 export async function findToken(
   { token, tokenFile, mirror }: TokenOptions,
@@ -27,10 +27,11 @@ export async function findToken(
   endpoint: Endpoint,
   signedIn: Credentials | undefined,
 ): Promise<Credentials> {
-  if (token !== undefined) return check(token, '--token')
+  if (token !== undefined) return toCredentials(token, '--token')
   if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isOurs: false })
   const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
-  if (fromEnvironment !== undefined && fromEnvironment !== '') return check(fromEnvironment, ADMIN_TOKEN_VARIABLE)
+  if (fromEnvironment !== undefined && fromEnvironment !== '')
+    return toCredentials(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
   if (!endpoint.isOurs || mirror !== undefined) {
     if (signedIn !== undefined) return signedIn
@@ -39,14 +40,14 @@ export async function findToken(
     )
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token
-  if (configured !== undefined) return check(configured, 'admin.token of the configuration')
+  if (configured !== undefined) return toCredentials(configured, 'admin.token of the configuration')
   return await readToken(file, { source: file, isOurs: true }).catch((error) => signedIn ?? Promise.reject(error))
 }
 
-/** `isOurs`: the file that the mirror makes itself. */
+/** `isGenerated` is true for the file that the mirror creates itself. */
 async function readToken(file: string, { source, isOurs }: { source: string; isOurs: boolean }): Promise<Credentials> {
   const read = await loadText(file)
-  if ('text' in read) return check(read.text.trim(), source)
+  if ('text' in read) return toCredentials(read.text.trim(), source)
   if (read.errno === undefined) throw wrongUse(`${source} ${read.problem}`)
   throw new CommandError(isOurs ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
 }
@@ -61,7 +62,7 @@ function explain(errno: string, file: string): string {
   return `no token: ${file} cannot be read (${errno}); give ${others}`
 }
 
-function check(token: string, source: string): Credentials {
+function toCredentials(token: string, source: string): Credentials {
   if (/^[\x21-\x7e]+$/.test(token)) return { getToken: async () => token, source }
   throw wrongUse(`${source}: expected a token of printable ASCII characters without spaces`)
 }

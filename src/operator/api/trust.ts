@@ -10,7 +10,7 @@ import { readOwnCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
 
-/** Which certificates a command takes for its mirror's. */
+/** The certificates that a command accepts from the admin API. */
 export interface Trust {
   /** For `https.request`. */
   readonly options: Pick<ConnectionOptions, 'ca' | 'allowPartialTrustChain' | 'checkServerIdentity'>
@@ -19,11 +19,10 @@ export interface Trust {
 }
 
 /**
- * What is trusted at the endpoint: the authority that the mirror of the configuration made itself, and the file of
- * `--ca-file`. For a server named by its URL without such a file, also the public roots, `TERRAMIRROR_CA_FILE`, the CA
- * of the mirror that installed this command, and `loginCa`.
- * The mirror of the configuration may also show its very own certificate file, whatever the names in it.
- * @throws CommandError if the file of `--ca-file` cannot be read or contains no certificate
+ * Trusts the configured mirror's own CA, and `--ca-file`. For a server given by URL without `--ca-file`, it also trusts
+ * the public roots, `TERRAMIRROR_CA_FILE`, the CA of the mirror that installed this command, and `loginCa`. The
+ * configured mirror may also present exactly its `certFile`, whatever names that has.
+ * @throws CommandError if `--ca-file` cannot be read or contains no certificate
  */
 export async function findTrust(
   endpoint: Endpoint,
@@ -65,7 +64,7 @@ export async function findTrust(
   return { trusted, options: { ca, allowPartialTrustChain: true, ...(isPinned ? pinTo(own) : {}) } }
 }
 
-/** The server's own certificate is right whatever its names; any other must have the right name. */
+/** Accepts the server's own certificate whatever its names. Any other certificate must match the host. */
 function pinTo(chain: string): Trust['options'] {
   const { raw } = new X509Certificate(chain)
   return {

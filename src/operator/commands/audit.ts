@@ -42,8 +42,8 @@ export function defineAudit(command: Command): void {
     .option('--action <name>', 'only actions that start with this name, such as purge, pin or import')
     .option('--target <text>', 'only targets that contain this text')
     .addOption(new Option('--result <result>', 'only entries with this result').choices(AUDIT_RESULTS))
-    .option('--since <time>', 'only from this date or time on, e.g. 2026-12-01 or 14d', parseMoment)
-    .option('--until <time>', 'only up to this date or time; a date includes that day, in UTC', parseMoment)
+    .option('--since <time>', 'only from this date or time on, e.g. 2026-12-01 or 14d', parseTimeOption)
+    .option('--until <time>', 'only up to this date or time; a date includes that day, in UTC', parseTimeOption)
   addAdminOptions(command, EXAMPLES).action(async (options: Options) => {
     const { json, who, action, target, result, since, until } = options
     const client = await openAdminClient(command, options)
@@ -65,10 +65,10 @@ function formatTarget(line: AuditLine): string {
   return `${line.target}${versions}${line.signer ? `, signed by ${line.signer}` : ''}`
 }
 
-function parseMoment(text: string): string {
+function parseTimeOption(text: string): string {
   const ago = parseTime(text)
-  const moment = ago === undefined ? text : new Date(Math.max(0, Date.now() - ago)).toISOString()
-  if (AuditQuery.shape.since.safeParse(moment).success) return moment
+  const time = ago === undefined ? text : new Date(Math.max(0, Date.now() - ago)).toISOString()
+  if (AuditQuery.shape.since.safeParse(time).success) return time
   throw new InvalidArgumentError('Expected a date (2026-12-01), a time (2026-12-01T10:00:00Z), or a time span (14d).')
 }
 

@@ -7,22 +7,22 @@ Examples:
   terramirror completion fish > ~/.config/fish/completions/terramirror.fish    once
 `
 
-/** What the script for bash takes from the package bash-completion, where that is not installed. */
+/** A fallback for the function that the bash script needs from the bash-completion package. */
 const BASH_WORDS = `type _get_comp_words_by_ref >/dev/null 2>&1 || _get_comp_words_by_ref() {
   words=("\${COMP_WORDS[@]}") cword=$COMP_CWORD cur=\${COMP_WORDS[COMP_CWORD]} prev=\${COMP_WORDS[COMP_CWORD - 1]}
 }
 `
 
-/** Where a command offers nothing, file names are offered: most arguments are files and directories. */
+/** Fall back to file names, because most arguments are files and directories. */
 const BASH_FILES = 'complete -o default -F __terramirror_complete terramirror\n'
 
 /**
  * Adds `terramirror completion SHELL`, which prints a script, and the hidden `complete -- WORDS` that the script calls.
- * `words` are the arguments of the program; what they need is loaded, and cached items are looked up, before this resolves.
+ * Before it resolves, it loads the code that `args` need and looks up cached items.
  */
-export async function addCompletion(program: Command, words: readonly string[]): Promise<void> {
+export async function addCompletion(program: Command, args: readonly string[]): Promise<void> {
   const description = 'print a completion script for bash, zsh or fish'
-  const [name, , ...typed] = words
+  const [name, , ...typed] = args
   if (name !== 'completion' && name !== 'complete') {
     program.command('completion').description(description)
     return
@@ -41,7 +41,7 @@ export async function addCompletion(program: Command, words: readonly string[]):
     if (shell === 'bash') process.stdout.write(BASH_FILES)
   })
   if (name !== 'complete') return
-  // The library forbids file names in each response.
+  // The library would otherwise disable file name completion in every response.
   Object.defineProperty(completion, 'directive', {
     get: () => ShellCompDirective.ShellCompDirectiveDefault,
     set: () => undefined,

@@ -26,38 +26,38 @@ const EXAMPLES = [
 export function defineExplain(command: Command): void {
   command.option('--policy <name>', 'also apply this named policy')
   addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES, NOTES).action(
-    (words: string[], options: Options) => explain(command, words, options),
+    (args: string[], options: Options) => explain(command, args, options),
   )
 }
 
-async function explain(command: Command, words: readonly string[], options: Options): Promise<void> {
-  const query = { ...(parseRepository(words) ?? parseWords(words)), policy: options.policy }
+async function explain(command: Command, args: readonly string[], options: Options): Promise<void> {
+  const query = { ...(parseRepository(args) ?? parseAddressAndVersion(args)), policy: options.policy }
   const client = await openAdminClient(command, options)
   const explanation = await client.request({ path: ['explain'], query, schema: Explanation })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }
 
-function parseWords(words: readonly string[]): { address: string; version: string | undefined } {
-  const { version, ...address } = parseItem(words)
+function parseAddressAndVersion(args: readonly string[]): { address: string; version: string | undefined } {
+  const { version, ...address } = parseItem(args)
   if ('platform' in address) throw wrongUse('a version is explained with all its platforms; leave the platform out')
   return { address: formatItem(address), version }
 }
 
 function formatExplanation({ address, version, summary, findings: all }: Explanation): string {
-  const findings = sayOnce(all)
+  const findings = mergeDuplicates(all)
   const width = Math.max(0, ...findings.map(({ about }) => about.length))
   const name = version === null ? address : `${address} ${version}`
   const lines = findings.flatMap((finding) => formatFinding(finding, width))
   return `${[name, summary, ...(lines.length === 0 ? [] : ['', ...lines])].join('\n')}\n`
 }
 
-/** Joins findings that say the same about several platforms, and drops what authenticates them after the first time. */
-function sayOnce(findings: readonly Fact[]): Fact[] {
-  const alike = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
+/** Merges findings that are identical for several platforms, and shows each authentication only once. */
+function mergeDuplicates(findings: readonly Fact[]): Fact[] {
+  const groups = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
     [part === undefined || part.kind === 'ref' ? about : part.kind, verdict, text, code].join(' '),
   )
   const seen = new Set<string>()
-  return [...alike.values()].flatMap(([first, ...others]) => {
+  return [...groups.values()].flatMap(([first, ...others]) => {
     if (first === undefined) return []
     const { authentication, ...finding } = first
     const proof = authentication && formatAuthentication(authentication)
@@ -69,7 +69,7 @@ function sayOnce(findings: readonly Fact[]): Fact[] {
   })
 }
 
-/** A mark, what was looked at, and the words; below them what vouches for it. */
+/** A status marker, the subject and the text, with the authentication and other details below. */
 function formatFinding(finding: Fact, width: number): string[] {
   const { about, verdict, text, code, upstreamUrl, at, authentication } = finding
   const isAbsent = verdict === 'missing' && code === undefined

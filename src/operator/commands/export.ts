@@ -18,7 +18,7 @@ import { unpackMirrorDirectory } from '../mirror-directory.ts'
 import { openSigning, type SigningOptions, warnOfStaleSignatures } from '../transfer/export-signing.ts'
 import { openOutput, type Write } from '../transfer/output.ts'
 
-/** The summary must not follow the tar into these. */
+/** If the tar goes to one of these, the summary must not go to standard output. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
 
 const NOTES = `
@@ -69,12 +69,12 @@ export function defineExport(command: Command): void {
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
-  ).action((file: string, words: string[], options: Options) => exportTo(command, file, { ...options, words }))
+  ).action((file: string, args: string[], options: Options) => exportTo(command, file, { ...options, args }))
 }
 
-async function exportTo(command: Command, file: string, options: Options & { words: string[] }): Promise<void> {
-  const { words, pins, since, quiet, json, replica, strict } = options
-  // Older mirrors know no layout, and none is needed for an export.
+async function exportTo(command: Command, file: string, options: Options & { args: string[] }): Promise<void> {
+  const { args, pins, since, quiet, json, replica, strict } = options
+  // Older mirrors have no `layout` parameter, and an export does not need it.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = STANDARD_OUTPUT.includes(file)
   if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
@@ -85,7 +85,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   const signing = await openSigning(isPiped ? '-' : file, options)
   const write = signing?.signWhile(output) ?? output
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
+  const prefix = await findPrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
   const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
   if (!isPiped && !layout) await warnOfStaleSignatures(file, signing?.file)
@@ -103,29 +103,35 @@ function receive(
   { query, write, quiet, strict }: { query: Query; write: Write; quiet: boolean; strict: boolean },
 ): Promise<{ items: number; bytes: number; sha256: string }> {
   // A response that is not read to its end would keep the process waiting for it.
-  const leaving = new AbortController()
+  const cancel = new AbortController()
   const hash = createHash('sha256')
   let bytes = 0
-  return withProgress({ what: 'exporting', quiet, ifInterrupted: 'nothing was exported' }, async (watch, signal) => {
-    const { headers, body } = await download(client, query, AbortSignal.any([signal, leaving.signal]))
-    const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
-    const warning = headers['terramirror-warning']
-    if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
-    if (items === 0) throw nothingFits(query)
-    if (strict) assertNoGaps(headers['terramirror-gaps'], client)
-    const measured = async function* () {
-      for await (const piece of watch(body, total)) {
-        hash.update(piece)
-        bytes += piece.length
-        yield piece
+  return withProgress(
+    { what: 'exporting', quiet, ifInterrupted: 'nothing was exported' },
+    async (trackProgress, signal) => {
+      const { headers, body } = await download(client, query, AbortSignal.any([signal, cancel.signal]))
+      const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
+      const warning = headers['terramirror-warning']
+      if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
+      if (items === 0) throw noMatchError(query)
+      if (strict) assertNoGaps(headers['terramirror-gaps'], client)
+      const measured = async function* () {
+        for await (const chunk of trackProgress(body, total)) {
+          hash.update(chunk)
+          bytes += chunk.length
+          yield chunk
+        }
       }
-    }
-    await write(measured())
-    return { items, bytes, sha256: hash.digest('hex') }
-  }).finally(() => leaving.abort())
+      await write(measured())
+      return { items, bytes, sha256: hash.digest('hex') }
+    },
+  ).finally(() => cancel.abort())
 }
 
-/** An older mirror has no `scope`, and exports its own directory. On a replica, that must not pass for the whole fleet. */
+/**
+ * An older mirror has no `scope`, and exports only its own directory. On a replica, that must not be mistaken for the
+ * whole fleet.
+ */
 async function download(client: AdminClient, { scope, ...query }: Query, signal: AbortSignal) {
   try {
     return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
@@ -148,7 +154,7 @@ function assertNoGaps(gaps: unknown, client: AdminClient): void {
   throw new CommandError(`no file was written, because ${reason}, or leave out --strict`)
 }
 
-function nothingFits({ prefix = '', pins, since }: Query): CommandError {
+function noMatchError({ prefix = '', pins, since }: Query): CommandError {
   const conditions = [
     ...(prefix === '' ? [] : [`begins with ${JSON.stringify(redactInput(String(prefix), 600))}`]),
     ...(pins === undefined ? [] : [`is in the pin set ${pins}`]),
@@ -159,11 +165,11 @@ function nothingFits({ prefix = '', pins, since }: Query): CommandError {
   return new CommandError(`${what}: no file was written${example}`)
 }
 
-/** The moment as the API takes it. */
+/** Converts a date or a time span to an ISO timestamp for the API. */
 function parseSince(text: string): string {
   const ago = parseTime(text)
   const isDate = /^\d{4}-\d{2}-\d{2}(?:T|$)/.test(text)
-  const moment = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
-  if (!Number.isNaN(moment.getTime())) return moment.toISOString()
+  const time = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
+  if (!Number.isNaN(time.getTime())) return time.toISOString()
   throw new InvalidArgumentError('Expected a date such as 2026-12-01, or a time span such as 14d.')
 }

@@ -19,7 +19,6 @@ export function scopeOf({ fleet }: FleetOption): 'fleet' | undefined {
   return fleet ? 'fleet' : undefined
 }
 
-/** Says on standard error if a response about the bucket is not recent. */
 export function noteIndexAge(indexedAt: string | undefined): void {
   if (indexedAt !== undefined && Date.now() - Date.parse(indexedAt) > NOTABLE_AGE_MS)
     note(`the bucket was listed ${formatAge(indexedAt)}; newer changes may be missing`)

@@ -44,7 +44,7 @@ interface Options extends AdminOptions {
   readonly strict: boolean
 }
 
-/** `terramirror import`: takes in what another mirror has exported. */
+/** `terramirror import`: imports another mirror's export. */
 export function defineImport(command: Command): void {
   addAdminOptions(
     command
@@ -92,7 +92,7 @@ async function importAll(command: Command, files: readonly string[], options: Op
   if (items.some(({ outcome }) => isBad(outcome)) || (options.strict && report.gaps.length > 0)) process.exitCode = 1
 }
 
-/** A later file can bring what an earlier one lacked. */
+/** Omits the gaps of an earlier file that a later file has filled. */
 async function findOpenGaps(client: AdminClient, results: readonly ImportResult[]): Promise<TransferGap[]> {
   const gaps = [...new Map(results.flatMap(({ gaps = [] }) => gaps).map((gap) => [gap.reason, gap])).values()]
   if (results.length === 1 || gaps.length === 0) return gaps
@@ -126,15 +126,15 @@ interface Upload {
 
 async function openUpload(file: string, lockFiles: readonly string[]): Promise<Upload> {
   if (file === '-') return { file, layout: 'export', open: () => process.stdin, size: undefined, length: undefined }
-  const facts = await stat(file).catch((error: Error) => {
+  const stats = await stat(file).catch((error: Error) => {
     throw new CommandError(`cannot read ${file}: ${error.message}`, { cause: error })
   })
-  if (facts.isDirectory()) {
+  if (stats.isDirectory()) {
     const directory = await readMirrorDirectory(file)
     const open = () => packMirrorDirectory(directory, lockFiles)
     return { file, layout: 'mirror', open, size: directory.bytes, length: undefined }
   }
-  const size = facts.isFile() ? facts.size : undefined
+  const size = stats.isFile() ? stats.size : undefined
   return { file, layout: 'export', open: () => createReadStream(file), size, length: size }
 }
 
@@ -146,23 +146,23 @@ async function send(
 ): Promise<ImportResult> {
   const source = open()
   const ifInterrupted = 'the items that arrived completely are cached'
-  // Older mirrors know no layout, and none is needed for an export.
+  // Older mirrors have no `layout` parameter, and an export does not need it.
   const request = {
     path: ['import'],
     query: { ...(layout === 'mirror' && { layout }), signature },
     schema: ImportResult,
   }
-  const patience = signature === undefined ? {} : { silenceMs: SIGNED_IMPORT_MS }
-  return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (watch, signal) => {
-    const watched = Readable.from(watch(source, size), { objectMode: false })
+  const idleTimeout = signature === undefined ? {} : { idleTimeoutMs: SIGNED_IMPORT_MS }
+  return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (trackProgress, signal) => {
+    const watched = Readable.from(trackProgress(source, size), { objectMode: false })
     try {
-      return await client.upload(request, { source: watched, size: length, signal, ...patience })
+      return await client.upload(request, { source: watched, size: length, signal, ...idleTimeout })
     } catch (error) {
-      // Else it looks as if the mirror had closed the connection.
+      // Otherwise it looks as if the mirror had closed the connection.
       if (source.errored !== null) {
         throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
       }
-      throw error instanceof Refusal && layout === 'export' ? explainRefusal(file, error) : error
+      throw error instanceof Refusal && layout === 'export' ? explainRejection(file, error) : error
     } finally {
       // A pipe that sends nothing would keep the process waiting.
       source.destroy()
@@ -170,7 +170,7 @@ async function send(
   })
 }
 
-function explainRefusal(file: string, cause: Refusal): CommandError {
+function explainRejection(file: string, cause: Refusal): CommandError {
   if (cause.problem.code === 'EXPORT_UNVERIFIED') return new CommandError(`${file}: ${cause.message}`, { cause })
   return cause.status === 400
     ? new CommandError(`${file}: ${cause.message}${adviseOn(cause.message)}`, { cause })
@@ -180,7 +180,7 @@ function explainRefusal(file: string, cause: Refusal): CommandError {
 function adviseOn(problem: string): string {
   if (problem.startsWith('cannot import this file')) return ''
   const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export". The items that arrived completely are cached`
-  // Only mirrors that cannot decompress use these words.
+  // Only mirrors that cannot decompress send this message.
   const isOld = problem.includes('incomplete, or not a tar file')
   return isOld ? `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}` : advice
 }
@@ -188,12 +188,12 @@ function adviseOn(problem: string): string {
 function formatResult(items: readonly ImportedItem[], changes: readonly string[]): string {
   const counts = Object.fromEntries(JobOutcome.options.map((outcome) => [outcome, 0])) as Record<JobOutcome, number>
   for (const { outcome } of items) counts[outcome] += 1
-  const alike = Map.groupBy(
+  const groups = Map.groupBy(
     items.filter(({ outcome, reason }) => isBad(outcome) || reason !== undefined),
     ({ outcome, reason }) => `${outcome} ${reason}`,
   )
-  // A host that is not among the origins is the same trouble for thousands.
-  const notes = Array.from(alike.values(), ([first, ...others]) => {
+  // Thousands of items can fail for the same reason, such as a host that is not among the origins.
+  const notes = Array.from(groups.values(), ([first, ...others]) => {
     const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
     return first === undefined ? '' : formatItemResult('import', { ...first, item: String(item) })
   })

@@ -6,10 +6,10 @@ import { type AdminOptions, openAdminClient } from '../api/options.ts'
 import { findCached } from '../cached-items.ts'
 import { parseItem } from '../item.ts'
 
-/** Commands whose words name cached items. */
+/** Commands whose arguments name cached items. */
 const ITEM_COMMANDS = ['show', 'purge', 'refresh', 'explain']
-/** Longer than this, nobody waits for a completion. */
-const LIMIT_MS = 2000
+/** Nobody waits longer for a completion. */
+const TIMEOUT_MS = 2000
 
 /** Offers the cached items that match the last typed word. Without a running mirror there are none. */
 export async function offerItems(program: Command, completion: RootCommand, typed: readonly string[]): Promise<void> {
@@ -25,22 +25,22 @@ export async function offerItems(program: Command, completion: RootCommand, type
       for (const each of new Set(names)) complete(each, '')
     }
   } catch {
-    // A message would stand in the middle of the line that is being typed.
+    // A message would appear in the middle of the line being typed.
   }
 }
 
-/** Addresses of cached providers and modules, with their host, and without it once something else is typed. */
+/** The addresses of cached providers and modules. Once something is typed, they are also offered without the host. */
 async function listAddresses(client: AdminClient, start: string): Promise<string[]> {
   const query = { q: start, limit: 500 }
   const [packages, modules] = await Promise.all([
-    client.request({ path: ['packages'], query, schema: PackagePage, limitMs: LIMIT_MS }),
-    client.request({ path: ['modules'], query, schema: ModulePage, limitMs: LIMIT_MS }),
+    client.request({ path: ['packages'], query, schema: PackagePage, timeoutMs: TIMEOUT_MS }),
+    client.request({ path: ['modules'], query, schema: ModulePage, timeoutMs: TIMEOUT_MS }),
   ])
   const addresses = [...packages.items, ...modules.items].map(({ item }) => item.split(' ', 1).join())
   return start === '' ? addresses : [...addresses, ...addresses.map((address) => address.replace(/^[^/]+\//, ''))]
 }
 
-/** What can follow an address: its cached versions; what can follow a version: its platforms. */
+/** The cached versions of an address, or the platforms of a version. */
 async function listNext(client: AdminClient, operands: readonly string[]): Promise<string[]> {
   const item = parseItem(operands)
   const { items } = await findCached(client, item)

@@ -22,7 +22,7 @@ import { pagesWithPublished, toJsonRow } from '../cached-items.ts'
 import { printPages } from '../pages.ts'
 import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
 
-/** The most that one page of the API has. */
+/** The API's maximum page size. */
 const MAX_LIMIT = 500
 
 const EXAMPLES = [
@@ -134,11 +134,11 @@ async function list(command: Command, text: string | undefined, options: Options
       toJson: toJsonRow,
       empty: 'no such package is cached',
     })
-    if (!json) await noteOtherKinds(client, options)
+    if (!json) await mentionOtherKinds(client, options)
   }
 }
 
-async function noteOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
+async function mentionOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
   const query = { scope: scopeOf(options) }
   // The list is complete without this hint.
   const statistics = await client.request({ path: ['stats'], query, schema: Statistics }).catch(() => undefined)

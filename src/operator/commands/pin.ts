@@ -28,7 +28,7 @@ const columns = [
   },
 ]
 
-/** `terramirror pin`: named sets of things that eviction and purge leave alone. */
+/** `terramirror pin`: named sets of items that are protected from eviction and purge. */
 export function definePin(command: Command): void {
   defineSet(command.command('set'))
   defineShow(command.command('show'))
@@ -115,7 +115,7 @@ function defineDelete(command: Command): void {
   })
 }
 
-/** Warns that a set was only added to. */
+/** An incomplete set had items added, but none removed. */
 export function noteIncomplete({ name, incomplete, refs }: PinSet): void {
   if (incomplete === undefined) return
   const branches = refs === undefined ? '' : ' If an item failed, its git refs keep their earlier commits.'

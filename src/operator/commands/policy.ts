@@ -17,7 +17,7 @@ const columns: readonly Column<HiddenItem>[] = [
   { title: 'REASON', cell: ({ reasons }) => reasons.join('; ') },
 ]
 
-/** `terramirror policy`: what a policy hides, or would hide, of all that clients requested lately. */
+/** `terramirror policy`: the recently requested items that a policy hides, or would hide. */
 export function definePolicy(command: Command): void {
   command
     .argument('[name]', 'the name of a policy under "policies"')

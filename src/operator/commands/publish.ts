@@ -55,11 +55,11 @@ export function definePublish(command: Command): void {
       .option('-q, --quiet', 'do not show progress or the published files', false),
     EXAMPLES,
     NOTES,
-  ).action((words: string[], options: Options) => publish(command, words, options))
+  ).action((args: string[], options: Options) => publish(command, args, options))
 }
 
-async function publish(command: Command, words: readonly string[], options: Options): Promise<void> {
-  const { files, address, version, isModule } = parseArguments(words)
+async function publish(command: Command, args: readonly string[], options: Options): Promise<void> {
+  const { files, address, version, isModule } = parseArguments(args)
   if (!isModule && options.include.length + options.exclude.length > 0) {
     throw wrongUse('--include and --exclude are for modules; for a provider, name the files to publish')
   }
@@ -113,8 +113,8 @@ async function upload(
   const request = { path: ['publish'], query, schema: PublishResult }
   return await withProgress(
     { what: 'publishing', quiet, ifInterrupted: 'it is safe to publish again' },
-    (watch, signal) => {
-      const watched = Readable.from(watch(tar, sizeOf(release)), { objectMode: false })
+    (trackProgress, signal) => {
+      const watched = Readable.from(trackProgress(tar, getTotalSize(release)), { objectMode: false })
       const source = isModule ? pipeline(watched, createGzip(), () => undefined) : watched
       return client.upload(request, { source, size: undefined, signal }).catch((cause: unknown) => {
         // Otherwise it looks as if the mirror had closed the connection.
@@ -125,9 +125,9 @@ async function upload(
   )
 }
 
-function parseArguments(words: readonly string[]) {
-  const files = [...words]
-  const [beforeLast = '', last = ''] = words.slice(-2)
+function parseArguments(args: readonly string[]) {
+  const files = [...args]
+  const [beforeLast = '', last = ''] = args.slice(-2)
   const tagged = /\/(v?\d+\.\d[^/]*)$/.exec(last)?.[1]
   if (tagged !== undefined && isAddress(beforeLast)) {
     throw wrongUse(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
@@ -144,7 +144,7 @@ function parseArguments(words: readonly string[]) {
   return { files, address, version, isModule: kind === 'module' }
 }
 
-/** Clients read `4821937` as 4821937.0.0, which outranks every real version. A date such as `20261227` may be meant. */
+/** Clients read `4821937` as 4821937.0.0, which outranks every real version. A date like `20261227` is allowed. */
 function checkVersion(version = ''): string[] {
   const isCommit = /^(?!20\d{6,12}$)[\da-f]{7,}$/.test(version)
   return isCommit ? [`${version} looks like a commit ID. Pass a version such as 1.2.0 or 1.2.0-g${version}.`] : []
@@ -154,7 +154,7 @@ function isAddress(word: string): boolean {
   return /^[^./][^/]*\.[^/]*(?:\/[^/]*){2,3}$/.test(word)
 }
 
-function sizeOf({ files }: Release): number {
+function getTotalSize({ files }: Release): number {
   return [...files.values()].reduce((sum, { size }) => sum + size, 0)
 }
 
@@ -171,7 +171,7 @@ function formatListing(release: Release, warnings: readonly string[], { quiet, j
 
 function formatFiles(release: Release): string[] {
   const rows = [...release.files].map(([path, { size }]) => `${prettyBytes(size).padStart(9)}  ${path}`)
-  return [`Files (${rows.length}, ${prettyBytes(sizeOf(release))}):`, ...rows]
+  return [`Files (${rows.length}, ${prettyBytes(getTotalSize(release))}):`, ...rows]
 }
 
 function formatResult({ address, version, outcome, platforms, warnings }: PublishResult): string {

@@ -8,7 +8,7 @@ import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { type Column, Table } from '../../command-line/terminal/table.ts'
 import type { AdminClient } from '../api/client.ts'
 
-const LIMIT_MS = 600_000
+const TIMEOUT_MS = 600_000
 /** Keeps each request short, also where every item takes several requests to a bucket. */
 const ITEMS_PER_REQUEST = 200
 
@@ -20,7 +20,10 @@ const columns: readonly Column<NonNullable<CleanupResult['items']>[number]>[] = 
 
 type Filters = Pick<CleanupRequest, 'prefix' | 'unusedFor'>
 
-/** Shows what is unpinned, asks, and removes no more than it has shown. @throws CommandError */
+/**
+ * Lists the unpinned items, asks for confirmation, and removes only the listed items.
+ * @throws CommandError
+ */
 export async function purgeUnpinned(
   client: AdminClient,
   filters: Filters,
@@ -33,7 +36,7 @@ export async function purgeUnpinned(
   for (const warning of plan.warnings) note(warning)
   if (dryRun) return await (json ? printJson(plan) : print(`${table}would remove ${amount}; ${formatKept(plan)}\n`))
   if (!yes && names.length > 0) {
-    // Beside the question, even if the output is redirected.
+    // Use standard error, so that the list appears next to the prompt even if the output is redirected.
     note(`these items are not pinned:\n${table.trimEnd()}`)
     if (!(await confirm(`Remove ${amount}? A sealed mirror cannot fetch them again.`)))
       throw new CommandError('nothing was removed')
@@ -57,5 +60,5 @@ function formatKept({ pinned }: CleanupResult): string {
 }
 
 function send(client: AdminClient, body: CleanupRequest): Promise<CleanupResult> {
-  return client.request({ method: 'POST', path: ['purge'], body, schema: CleanupResult, limitMs: LIMIT_MS })
+  return client.request({ method: 'POST', path: ['purge'], body, schema: CleanupResult, timeoutMs: TIMEOUT_MS })
 }

@@ -13,10 +13,10 @@ import { findCachedRepository, parseWholeRepository } from '../repository.ts'
 import { isListedUncached } from '../uncached-items.ts'
 import { purgeUnpinned } from './purge-unpinned.ts'
 
-/** A purge of thousands of files takes its time. */
-const LIMIT_MS = 600_000
+/** Purging thousands of files takes a while. */
+const TIMEOUT_MS = 600_000
 
-const NOTHING: PurgeResult = { removed: [], pinned: [], bytes: 0 }
+const EMPTY_RESULT: PurgeResult = { removed: [], pinned: [], bytes: 0 }
 
 const NOTES = `
 Pinned items are kept. Without --unpinned, the command then exits with 1.
@@ -40,7 +40,7 @@ interface Options extends AdminOptions {
   readonly dryRun: boolean
 }
 
-/** `terramirror purge`: removes what is cached of one provider, module or git repository, or of all, except what is pinned. */
+/** `terramirror purge`: removes one provider, module or git repository from the cache, or everything unpinned. */
 export function definePurge(command: Command): void {
   addAdminOptions(
     command
@@ -62,40 +62,40 @@ export function definePurge(command: Command): void {
       .option('-y, --yes', 'skip the confirmation; required in scripts', false),
     EXAMPLES,
     NOTES,
-  ).action((words: string[], options: Options) => purge(command, words, options))
+  ).action((args: string[], options: Options) => purge(command, args, options))
 }
 
-async function purge(command: Command, words: readonly string[], options: Options): Promise<void> {
+async function purge(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { unpinned, unusedFor, dryRun } = options
-  if (words.length === 0 && !unpinned) throw wrongUse('name the item to purge, or pass --unpinned')
+  if (args.length === 0 && !unpinned) throw wrongUse('name the item to purge, or pass --unpinned')
   if (unpinned || dryRun) {
     // An unset variable in a script must not widen the selection.
-    if (words.some((word) => word.trim() === '')) throw wrongUse('an argument is empty; name an item or a prefix')
+    if (args.some((word) => word.trim() === '')) throw wrongUse('an argument is empty; name an item or a prefix')
     if (!options.yes && !dryRun) assertCanAsk()
-    const prefix = unpinned ? words.join(' ') : (parseWholeRepository(words) ?? formatItem(parseItem(words)))
+    const prefix = unpinned ? args.join(' ') : (parseWholeRepository(args) ?? formatItem(parseItem(args)))
     return await purgeUnpinned(await openAdminClient(command, options), { prefix, unusedFor }, options)
   }
-  const repository = parseWholeRepository(words)
+  const repository = parseWholeRepository(args)
   if (repository !== undefined) return await purgeRepository(command, repository, options)
   const { forget, yes, json } = options
-  const item = parseItem(words)
+  const item = parseItem(args)
   if (!yes) assertCanAsk()
   const client = await openAdminClient(command, options)
   const path = await choosePath(item, options, () => findCached(client, item))
   const query = { forget: String(forget) }
   const result = await client
-    .request({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
+    .request({ method: 'DELETE', path, query, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
     .catch(async (error: unknown) => {
       if (!(await isListedUncached(client, item, error))) throw error
     })
   if (result === undefined) {
     note(`${formatItem(item)} is not cached. Its in-house origin still serves it; terramirror unpublish deletes it`)
-    return await (json ? printJson(NOTHING) : print(formatResult(NOTHING)))
+    return await (json ? printJson(EMPTY_RESULT) : print(formatResult(EMPTY_RESULT)))
   }
   await (json ? printJson(result) : print(formatResult(result)))
-  // With --forget there may have been evidence alone, which is not counted.
+  // With --forget, there may have been only checksums and signatures, which are not counted.
   if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCached(item)
-  // What was named is still there.
+  // Some of the named items are still cached.
   if (result.pinned.length > 0) process.exitCode = 1
 }
 
@@ -109,7 +109,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
     if (!(await confirm(`Remove ${address}, ${size}${also}?`))) throw new CommandError('nothing was removed')
   }
   const target = { path: ['repositories'], query: { address, forget: String(forget) } }
-  const result = await client.request({ method: 'DELETE', ...target, schema: PurgeResult, limitMs: LIMIT_MS })
+  const result = await client.request({ method: 'DELETE', ...target, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.pinned.length > 0) process.exitCode = 1
 }
@@ -120,16 +120,16 @@ async function choosePath(
   { forget, yes }: Options,
   find: () => Promise<CachedItems>,
 ): Promise<readonly string[]> {
-  if (yes && item.origin !== undefined) return pathOf(item, item.origin)
+  if (yes && item.origin !== undefined) return toApiPath(item, item.origin)
   const cached = await find()
   const isFleet = cached.replica !== undefined
-  // One replica cannot tell from which origins the others have it.
+  // One replica does not know from which origins the others have cached the item.
   if (isFleet && item.origin === undefined) {
     throw wrongUse(`in a fleet, name the origin too, as in ${formatItem({ ...item, origin: 'registry.terraform.io' })}`)
   }
   const origin = item.origin ?? soleOrigin(item, cached)
   const { items } = cached
-  // Evidence may be left where no archive is.
+  // Checksums and signatures may remain even if no archive is cached.
   if (items.length === 0 && !forget && !isFleet) throw nothingCached(item)
   const size = prettyBytes(items.reduce((sum, { size }) => sum + size, 0))
   const name = formatItem({ ...item, origin })
@@ -138,10 +138,10 @@ async function choosePath(
     : `${pluralize(items.length, 'item')} of ${name}, ${size}`
   const also = forget ? ', including their checksums and signatures' : ''
   if (!yes && !(await confirm(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
-  return pathOf(item, origin)
+  return toApiPath(item, origin)
 }
 
-function pathOf({ kind, path, version, platform }: Item, origin: string): readonly string[] {
+function toApiPath({ kind, path, version, platform }: Item, origin: string): readonly string[] {
   return [COLLECTIONS[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
 }
 

@@ -8,8 +8,8 @@ import { formatItem, parseItem } from '../item.ts'
 import { parseRepository } from '../repository.ts'
 import { withCachedCopy } from '../uncached-items.ts'
 
-/** Origins may be slow, and all retries are within it. */
-const LIMIT_MS = 300_000
+/** Includes all retries against a slow origin. */
+const TIMEOUT_MS = 300_000
 
 const NOTES = `
 If the origin has changed a version, the command exits with 1 unless you pass --accept.`
@@ -25,7 +25,10 @@ interface Options extends AdminOptions {
   readonly accept: boolean
 }
 
-/** `terramirror refresh`: queries the origin again; the only way to replace a version that was published again with other content. */
+/**
+ * `terramirror refresh`: queries the origin again. This is the only way to replace a version that was republished with
+ * different content.
+ */
 export function defineRefresh(command: Command): void {
   addAdminOptions(
     command
@@ -33,12 +36,12 @@ export function defineRefresh(command: Command): void {
       .option('--accept', 'replace a version that the origin republished with different content', false),
     EXAMPLES,
     NOTES,
-  ).action((words: string[], options: Options) => refresh(command, words, options))
+  ).action((args: string[], options: Options) => refresh(command, args, options))
 }
 
-async function refresh(command: Command, words: readonly string[], options: Options): Promise<void> {
+async function refresh(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { accept, json } = options
-  const { version, address } = parseRepository(words) ?? parseWords(words)
+  const { version, address } = parseRepository(args) ?? parseAddressAndVersion(args)
   if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await openAdminClient(command, options)
@@ -48,18 +51,18 @@ async function refresh(command: Command, words: readonly string[], options: Opti
       path: ['refresh'],
       body,
       schema: RefreshResult,
-      // For a moved tag, the message of the refusal has both commits.
+      // For a moved tag, the error message has both commits.
       ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
-      limitMs: LIMIT_MS,
+      timeoutMs: TIMEOUT_MS,
     })
-  const result = await withCachedCopy(client, words, send)
+  const result = await withCachedCopy(client, args, send)
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.outcome === 'changed') process.exitCode = 1
 }
 
-/** A provider or module. @throws CommandError wrong use */
-function parseWords(words: readonly string[]): { address: string; version?: string | undefined } {
-  const { version, ...item } = parseItem(words)
+/** A provider or module. @throws CommandError (usage) */
+function parseAddressAndVersion(args: readonly string[]): { address: string; version?: string | undefined } {
+  const { version, ...item } = parseItem(args)
   if ('platform' in item) throw wrongUse('a version is refreshed with all its platforms; leave the platform out')
   return { address: formatItem(item), version }
 }

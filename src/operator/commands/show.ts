@@ -25,13 +25,13 @@ export function defineShow(command: Command): void {
   addAdminOptions(
     command.argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several').addOption(fleetOption()),
     EXAMPLES,
-  ).action((words: string[], options: AdminOptions & FleetOption) => show(command, words, options))
+  ).action((args: string[], options: AdminOptions & FleetOption) => show(command, args, options))
 }
 
-async function show(command: Command, words: readonly string[], options: AdminOptions & FleetOption): Promise<void> {
-  const repository = parseWholeRepository(words)
+async function show(command: Command, args: readonly string[], options: AdminOptions & FleetOption): Promise<void> {
+  const repository = parseWholeRepository(args)
   if (repository !== undefined) return await showRepository(command, repository, options)
-  const item = parseItem(words)
+  const item = parseItem(args)
   const client = await openAdminClient(command, options)
   const { items, replica } = await findCached(client, item, {
     scope: scopeOf(options),
@@ -65,7 +65,7 @@ function formatRepository(repository: CachedRepository): string {
     ['size', `${prettyBytes(size)} (${size} bytes)`],
     ['release tags', String(releaseTags)],
     ['moved tags', moves],
-    ...usageFacts(repository),
+    ...usageRows(repository),
   ])
 }
 
@@ -77,7 +77,7 @@ function formatPackage(cached: CachedPackage): string {
     ['hashes', cached.hashes],
     ['authenticated', formatAuthentication(cached.authentication)],
     ['from', cached.archiveUrl],
-    ...usageFacts(cached),
+    ...usageRows(cached),
   ])
 }
 
@@ -94,7 +94,7 @@ function formatModule(cached: CachedModule): string {
     ['calls', calls === null ? 'unknown: its files were not read' : calls.modules.map(name)],
     ['calls, not mirrored', calls?.otherSources ?? []],
     ['providers', calls?.providers.map(name) ?? []],
-    ...usageFacts(cached),
+    ...usageRows(cached),
   ])
 }
 
@@ -102,22 +102,22 @@ function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string
   return formatFacts([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],
-    ['published', moment(publishedAt)],
+    ['published', formatTimestamp(publishedAt)],
     ['cached', 'no; the mirror serves it from its in-house origin'],
     ['pins', pins],
   ])
 }
 
-function moment(time: string | null): string {
+function formatTimestamp(time: string | null): string {
   return time === null ? 'never' : `${time} (${formatAge(time)})`
 }
 
-function usageFacts(cached: CachedPackage | CachedModule | CachedRepository): Fact[] {
+function usageRows(cached: CachedPackage | CachedModule | CachedRepository): Fact[] {
   const { cachedAt, lastUsedAt, hits, pins } = cached
   return [
-    ['first seen', 'firstSeenAt' in cached ? moment(cached.firstSeenAt) : undefined],
-    ['cached', moment(cachedAt)],
-    ['last used', moment(lastUsedAt)],
+    ['first seen', 'firstSeenAt' in cached ? formatTimestamp(cached.firstSeenAt) : undefined],
+    ['cached', formatTimestamp(cachedAt)],
+    ['last used', formatTimestamp(lastUsedAt)],
     ['hits', String(hits)],
     ['pins', pins],
   ]

@@ -12,7 +12,7 @@ import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/opti
 import { formatItem, parseItem } from '../item.ts'
 
 /** In a fleet, the whole bucket is listed. */
-const LIMIT_MS = 600_000
+const TIMEOUT_MS = 600_000
 
 const EXAMPLES = [
   'terramirror unpublish tf.acme.example/team/network/aws 1.2.0 --dry-run   where it is, and who fetched it',
@@ -22,7 +22,7 @@ const EXAMPLES = [
 
 const OTHER_REPLICAS =
   'the other replicas delete their copies within seconds, or when they start; one without this command keeps serving pinned providers and the files in its directory until it is upgraded'
-const FORGET_AT_ONCE =
+const EARLY_FORGET_WARNING =
   'other replicas and mirrors may keep their copies once the number is free; to delete those too, first unpublish without --forget'
 const OUT_OF_REACH =
   'clients, downstream mirrors, exports and backups keep their copies; if the version contained a secret, revoke the secret'
@@ -42,20 +42,20 @@ export function defineUnpublish(command: Command): void {
       .option('--forget', 'also allow the version number to be published again', false)
       .option('-y, --yes', 'skip the confirmation; required in scripts', false),
     EXAMPLES,
-  ).action((words: string[], options: Options) => unpublish(command, words, options))
+  ).action((args: string[], options: Options) => unpublish(command, args, options))
 }
 
-async function unpublish(command: Command, words: readonly string[], options: Options): Promise<void> {
+async function unpublish(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { dryRun, forget, yes, json } = options
-  const query = parseArguments(words)
+  const query = parseArguments(args)
   if (!yes && !dryRun) assertCanAsk()
   const client = await openAdminClient(command, options)
-  const request = { path: ['unpublish'], limitMs: LIMIT_MS }
+  const request = { path: ['unpublish'], timeoutMs: TIMEOUT_MS }
   const preview = await client.request({ ...request, query, schema: UnpublishPreview })
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
   if (!json) await print(formatPreview(preview))
   else if (!yes) process.stderr.write(printable(formatPreview(preview)))
-  if (forget && preview.unpublishedAt === null) note(FORGET_AT_ONCE)
+  if (forget && preview.unpublishedAt === null) note(EARLY_FORGET_WARNING)
   const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
   if (
     !yes &&
@@ -75,8 +75,8 @@ async function unpublish(command: Command, words: readonly string[], options: Op
   if (result.remaining.length > 0) process.exitCode = 1
 }
 
-function parseArguments(words: readonly string[]): { address: string; version: string } {
-  const { version, platform, ...item } = parseItem(words)
+function parseArguments(args: readonly string[]): { address: string; version: string } {
+  const { version, platform, ...item } = parseItem(args)
   if (item.origin === undefined || version === undefined || platform !== undefined) {
     throw wrongUse('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
   }

@@ -32,15 +32,15 @@ export function defineVerify(command: Command): void {
       .option('--detach', 'print the job ID without waiting', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
-  ).action((words: string[], options: Options) => verify(command, words, options))
+  ).action((args: string[], options: Options) => verify(command, args, options))
 }
 
-async function verify(command: Command, words: readonly string[], options: Options): Promise<void> {
+async function verify(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { repair, rate, detach, quiet } = options
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words)
+  const prefix = await findPrefix(client, args)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await withCachedCopy(client, words, () =>
+  const job = await withCachedCopy(client, args, () =>
     client.request({ method: 'POST', path: ['verify'], body, schema: Job }),
   )
   if (detach) return printStarted(job, options)

@@ -18,10 +18,10 @@ import { readWarmRequest, type WarmSelection } from '../warm/warm-request.ts'
 import { noteIncomplete } from './pin.ts'
 
 /** The sizes may have to be requested from many origins. */
-const PLAN_LIMIT_MS = 1_200_000
+const PLAN_TIMEOUT_MS = 1_200_000
 
 /** Longer lists hide the summary above them. */
-const MOST_SHOWN = 30
+const MAX_SHOWN = 30
 
 const CLIENT_NAMES = ['terraform', 'tofu']
 
@@ -45,14 +45,14 @@ What to warm:
 
 Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal leaves the job running.`
 
-interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
+interface Options extends AdminOptions, Omit<WarmSelection, 'args'> {
   readonly detach: boolean
   readonly pin?: string
   readonly quiet: boolean
   readonly strict: boolean
 }
 
-/** `terramirror warm`: a job that fetches things before anyone requests them. */
+/** `terramirror warm`: a job that fetches items before anyone requests them. */
 export function defineWarm(command: Command): void {
   addAdminOptions(
     command
@@ -88,7 +88,7 @@ export function defineWarm(command: Command): void {
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
-  ).action((words: string[], options: Options) => warm(command, words, options))
+  ).action((args: string[], options: Options) => warm(command, args, options))
 }
 
 function collectClient(client: string, earlier: readonly string[] = []): readonly string[] {
@@ -96,14 +96,14 @@ function collectClient(client: string, earlier: readonly string[] = []): readonl
   return collect(client, earlier)
 }
 
-async function warm(command: Command, words: readonly string[], options: Options): Promise<void> {
+async function warm(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { dryRun, detach, pin, quiet } = options
   if (pin !== undefined && (dryRun || detach))
     throw wrongUse('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
   if (dryRun && detach) throw wrongUse('--dry-run starts no job, so it cannot be combined with --detach')
   if (options.strict && detach)
     throw wrongUse('--strict waits for the job to finish, so it cannot be combined with --detach')
-  const request = await readWarmRequest({ ...options, words })
+  const request = await readWarmRequest({ ...options, args })
   const client = await openAdminClient(command, options)
   if (dryRun) {
     process.exitCode = await printPlan(client, request, options)
@@ -128,7 +128,7 @@ async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise
   const count = outcomes.done + outcomes.held
   if (count === 0) return ''
   const page = await client.request({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
-  const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MOST_SHOWN)
+  const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MAX_SHOWN)
   const lines = items.map((item) => `  ${formatItemResult('warm', item)}\n`)
   const isCut = items.length > 0 && count > items.length
   return lines.join('') + (isCut ? `  and ${count - items.length} more: terramirror jobs show ${id} --all\n` : '')
@@ -142,13 +142,19 @@ const planColumns: readonly Column<PlannedItem>[] = [
 ]
 
 async function printPlan(client: AdminClient, body: WarmRequest, options: Options): Promise<ExitCode> {
-  const plan = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
+  const plan = await client.request({
+    method: 'POST',
+    path: ['warm'],
+    body,
+    schema: WarmPlan,
+    timeoutMs: PLAN_TIMEOUT_MS,
+  })
   await (options.json ? printJson(plan) : print(formatPlan(plan) + formatCoverage(plan.coverage)))
   return findPlanFailure(plan, options) === undefined ? 0 : 1
 }
 
 function formatPlan({ items, bytes, unknownSizes }: WarmPlan): string {
-  const count = (wanted: PlannedItem['outcome']) => items.filter(({ outcome }) => outcome === wanted).length
+  const count = (expected: PlannedItem['outcome']) => items.filter(({ outcome }) => outcome === expected).length
   const rest = items.length - count('fetch') - count('held')
   const sizes = [bytes > 0 ? prettyBytes(bytes) : '', unknownSizes > 0 ? `${unknownSizes} of unknown size` : '']
   const size = sizes.filter(Boolean).join(' and ')

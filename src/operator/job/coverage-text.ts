@@ -1,39 +1,41 @@
 import type { Coverage, NotCovered } from '../../admin-api/jobs.ts'
 
 /** Longer lists scroll the summary away. */
-const MOST_ROOTS = 30
-const MOST_GAPS = 50
+const MAX_ROOTS = 30
+const MAX_GAPS = 50
 
 /**
- * The roots that warming found and what it did not cover, for people. Empty if there is nothing to say. `more` is the
- * command that shows the whole list; without it, all entries are shown.
+ * Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. Long lists are
+ * truncated only if `fullListCommand` is given.
  */
-export function formatCoverage(coverage: Coverage | undefined, more?: string): string {
+export function formatCoverage(coverage: Coverage | undefined, fullListCommand?: string): string {
   if (coverage === undefined || coverage.rootCount + coverage.notCoveredCount === 0) return ''
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [] } = coverage
-  const shownRoots = roots.slice(0, more === undefined ? undefined : MOST_ROOTS)
+  const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
   const lines = [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
     ...Array.from(
       Map.groupBy(shownRoots, ({ clients }) => clients.toSorted().join(' and ')),
-      ([clients, alike]) => `  for ${clients}: ${alike.map(({ path }) => path).join(', ')}`,
+      ([clients, group]) => `  for ${clients}: ${group.map(({ path }) => path).join(', ')}`,
     ),
     ...(rootCount > shownRoots.length ? [`  and ${rootCount - shownRoots.length} more`] : []),
     `not covered: ${notCoveredCount || 'nothing'}`,
-    ...formatGaps(notCovered, notCoveredCount, more),
+    ...formatGaps(notCovered, notCoveredCount, fullListCommand),
     ...(warnings.length === 0 ? [] : ['warnings about what is probably not needed, which --strict ignores:']),
-    ...formatGaps(warnings, warnings.length, more),
+    ...formatGaps(warnings, warnings.length, fullListCommand),
   ]
   return `${lines.join('\n')}\n`
 }
 
-function formatGaps(listed: readonly NotCovered[], count: number, more: string | undefined): string[] {
-  const gaps = listed.slice(0, more === undefined ? undefined : MOST_GAPS)
+function formatGaps(listed: readonly NotCovered[], count: number, fullListCommand: string | undefined): string[] {
+  const gaps = listed.slice(0, fullListCommand === undefined ? undefined : MAX_GAPS)
   return [
     ...gaps.flatMap(({ file, line, reason, remedy }) => [
       `  ${file || '.'}${line === undefined ? '' : `:${line}`}: ${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
     ]),
-    ...(count > gaps.length ? [`  and ${count - gaps.length} more${more ? `: ${more}` : ''}`] : []),
+    ...(count > gaps.length
+      ? [`  and ${count - gaps.length} more${fullListCommand ? `: ${fullListCommand}` : ''}`]
+      : []),
   ]
 }

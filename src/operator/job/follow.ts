@@ -12,13 +12,13 @@ const LONGEST_PAUSE_MS = 5_000
 const GIVE_UP_MS = 300_000
 
 export interface FollowOptions {
-  /** Ends it with its reason. */
+  /** On abort, the stream throws the signal's reason. */
   readonly signal: AbortSignal
   /** Called once for each outage, with its reason. */
   readonly onLost: (reason: string) => void
   /** How long an outage may last, in milliseconds; default 5 minutes. */
   readonly giveUpMs?: number
-  /** The mirror started the job just now: if it cannot be reached for the first event, it will be back. */
+  /** The mirror has just started the job, so even a failed first connection is retried. */
   readonly isStarted?: boolean
 }
 
@@ -27,9 +27,10 @@ function isFinished({ state }: Job): boolean {
 }
 
 /**
- * What happens to a job until it is finished; the last event is the job in its final state. When the stream breaks or
- * falls silent it is requested again: the job continues without us, and it survives a restart of the mirror.
- * @throws CommandError if the first connection fails (unless `isStarted`), the API refuses, or an outage lasts too long
+ * Yields a job's events, ending with the job in its final state. Reconnects if the stream breaks or goes idle, because
+ * the job keeps running and survives a restart of the mirror.
+ * @throws CommandError if the first connection fails (unless `isStarted`), the API rejects the request, or an outage
+ *   lasts too long
  */
 export async function* followJob(
   client: AdminClient,
@@ -51,21 +52,21 @@ export async function* followJob(
       }
     } catch (error) {
       signal.throwIfAborted()
-      if (lastEventAt === undefined || !mayPass(error)) throw error
+      if (lastEventAt === undefined || !isTransient(error)) throw error
       reason = error.message
     }
     if (lastEventAt === undefined) throw new Unreachable(reason)
     if (performance.now() - lastEventAt > giveUpMs) {
       throw new CommandError(`${reason}; the job continues when the mirror is back: terramirror jobs watch ${id}`)
     }
-    // The first break alone is no outage: reverse proxies end long streams.
+    // A single disconnect is not an outage, because reverse proxies end long streams.
     if (pause === FIRST_PAUSE_MS) onLost(reason)
     pause = Math.min(Math.max(2 * pause, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
     await sleep(pause, undefined, { signal }).catch(() => signal.throwIfAborted())
   }
 }
 
-function mayPass(error: unknown): error is CommandError {
+function isTransient(error: unknown): error is CommandError {
   return error instanceof Unreachable || (error instanceof Refusal && error.status >= 500)
 }
 

@@ -4,7 +4,7 @@ import type { Job, JobItem } from '../../admin-api/jobs.ts'
 export interface JobDisplay extends Disposable {
   /** The job's newest state. */
   update(job: Job): void
-  /** The result of one item. Failures and repairs are shown at once. */
+  /** Receives the result of one item. Failures and repairs are shown immediately. */
   item(item: JobItem): void
   say(text: string): void
 }

@@ -8,12 +8,12 @@ import { formatItemResult, isTelling } from './progress-text.ts'
 
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
-/** A job as two bars, items and bytes, that stay at the bottom of the terminal; they are gone once it is disposed of. */
+/** Shows two bars, for items and bytes, at the bottom of the terminal. Disposal clears them. */
 export class ProgressBars implements JobDisplay {
   readonly #bars: MultiBar
   readonly #both: readonly SingleBar[]
   readonly #rate = new Rate()
-  readonly #told = new Set<string>()
+  readonly #reportedItems = new Set<string>()
   #job: Job | undefined
   #isOpen = true
 
@@ -21,7 +21,7 @@ export class ProgressBars implements JobDisplay {
     this.#bars = new cliProgress.MultiBar({
       stream: terminal,
       clearOnComplete: true,
-      // Signals are our caller's: they cancel the job.
+      // The caller handles signals, which cancel the job.
       gracefulExit: false,
       // Otherwise a bar with unchanged text is not drawn again below lines that were written over it.
       forceRedraw: true,
@@ -38,8 +38,8 @@ export class ProgressBars implements JobDisplay {
   }
 
   item(item: JobItem): void {
-    if (!isTelling(item) || this.#told.has(item.item)) return
-    this.#told.add(item.item)
+    if (!isTelling(item) || this.#reportedItems.has(item.item)) return
+    this.#reportedItems.add(item.item)
     this.say(formatItemResult(this.#job?.kind ?? 'warm', item))
   }
 

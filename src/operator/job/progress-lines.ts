@@ -5,24 +5,24 @@ import { Rate } from '../../command-line/terminal/rate.ts'
 import type { JobDisplay } from './job-display.ts'
 import { formatItemResult, isTelling } from './progress-text.ts'
 
-const SHORTEST_MS = 1_000
-const LONGEST_MS = 10_000
+const MIN_INTERVAL_MS = 1_000
+const MAX_INTERVAL_MS = 10_000
 
 /**
- * A job in plain lines, for logs: the first after a second, then at growing intervals of up to ten seconds, so that a
- * job of an hour does not fill a page each minute. No line is repeated within ten seconds. Failures and repairs are shown at once.
+ * Shows progress as plain lines, for logs. The interval grows from one second to ten, so that a long job does not flood
+ * the log. No line is repeated within ten seconds. Failures and repairs are shown immediately.
  */
 export class ProgressLines implements JobDisplay {
   readonly #now: () => number
   readonly #write: (line: string) => void
   readonly #startedAt: number
   readonly #rate = new Rate()
-  readonly #told = new Set<string>()
+  readonly #reportedItems = new Set<string>()
   #kind: Job['kind'] = 'warm'
   #lastAt: number
   #lastLine = ''
 
-  /** `now` in milliseconds; default the monotonic clock. `write` gets one line a call; default standard error. */
+  /** `now` returns milliseconds. `write` receives one line per call. */
   constructor(now: () => number = () => performance.now(), write: (line: string) => void = note) {
     this.#now = now
     this.#write = write
@@ -34,18 +34,18 @@ export class ProgressLines implements JobDisplay {
     const now = this.#now()
     this.#kind = job.kind
     this.#rate.add(job.progress.bytes, now)
-    const pause = Math.min(Math.max((now - this.#startedAt) / 10, SHORTEST_MS), LONGEST_MS)
+    const pause = Math.min(Math.max((now - this.#startedAt) / 10, MIN_INTERVAL_MS), MAX_INTERVAL_MS)
     if (now - this.#lastAt < pause) return
     const line = this.#format(job, now)
-    if (line === this.#lastLine && now - this.#lastAt < LONGEST_MS) return
+    if (line === this.#lastLine && now - this.#lastAt < MAX_INTERVAL_MS) return
     this.#lastAt = now
     this.#lastLine = line
     this.#write(line)
   }
 
   item(item: JobItem): void {
-    if (!isTelling(item) || this.#told.has(item.item)) return
-    this.#told.add(item.item)
+    if (!isTelling(item) || this.#reportedItems.has(item.item)) return
+    this.#reportedItems.add(item.item)
     this.#write(formatItemResult(this.#kind, item))
   }
 

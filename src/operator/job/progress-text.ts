@@ -1,10 +1,9 @@
 import type { Job, JobItem, JobOutcome } from '../../admin-api/jobs.ts'
 
-/** What has outcomes: the kinds of jobs, and what is waited for. */
+/** The operations that have an outcome for each item. */
 export type Work = Job['kind'] | 'import'
 
-/** What an outcome is called when work of this kind has it. */
-const WORDS: Readonly<Record<Work, Readonly<Record<JobOutcome, string>>>> = {
+const OUTCOME_LABELS: Readonly<Record<Work, Readonly<Record<JobOutcome, string>>>> = {
   warm: {
     done: 'fetched',
     held: 'already cached',
@@ -28,28 +27,26 @@ const WORDS: Readonly<Record<Work, Readonly<Record<JobOutcome, string>>>> = {
   },
 }
 
-/** True for outcomes that count as a failure. */
 export function isBad(outcome: JobOutcome | null): boolean {
   return outcome === 'notPublished' || outcome === 'refused' || outcome === 'failed'
 }
 
-/** True for what people want to know at once: it failed, or it was repaired. */
 export function isTelling({ outcome, reason }: JobItem): boolean {
   return isBad(outcome) || (outcome === 'done' && reason !== undefined)
 }
 
-/** The outcomes of a job in words: `33 fetched, 5 already cached, 2 failed`. */
+/** For example, `33 fetched, 5 already cached, 2 failed`. */
 export function formatOutcomes({ kind, state, outcomes }: Pick<Job, 'state' | 'outcomes'> & { kind: Work }): string {
-  const words = WORDS[kind]
+  const labels = OUTCOME_LABELS[kind]
   const order = ['done', 'held', 'notPublished', 'refused', 'failed'] as const
-  const parts = order.flatMap((outcome) => (outcomes[outcome] > 0 ? `${outcomes[outcome]} ${words[outcome]}` : []))
+  const parts = order.flatMap((outcome) => (outcomes[outcome] > 0 ? `${outcomes[outcome]} ${labels[outcome]}` : []))
   if (parts.length > 0) return parts.join(', ')
   return state === 'done' ? 'nothing to do' : 'nothing yet'
 }
 
-/** What became of one thing, in one line: which, what, why. */
+/** One line with the item, its outcome and the reason. */
 export function formatItemResult(kind: Work, { item, outcome, reason, code }: Omit<JobItem, 'bytes'>): string {
-  const what = outcome === null ? 'not decided' : WORDS[kind][outcome]
+  const what = outcome === null ? 'not decided' : OUTCOME_LABELS[kind][outcome]
   const why = reason === undefined ? '' : `: ${reason.replaceAll('\n', ' ')}`
   return `${item}: ${what}${why}${code === undefined ? '' : ` (${code})`}`
 }

@@ -8,13 +8,13 @@ import { formatCoverage } from './coverage-text.ts'
 import { formatItemResult, formatOutcomes } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
 
-/** More than these scroll away what one wants to see; `jobs show` has all. */
-const MOST_SHOWN = 50
+/** A longer list would scroll the summary away. `jobs show` lists everything. */
+const MAX_SHOWN = 50
 
 /**
- * Prints the result of a job: for people a summary, each failure with its reason and what is not covered; for programs the
- * job with the items that failed. `details` follows the failures. Resolves to the exit code.
- * @throws CommandError as `print`
+ * Prints a summary, each failure with its reason, `details`, and what is not covered. With `json`, prints the job and
+ * its failed items. Returns the exit code.
+ * @throws CommandError if the output cannot be written
  */
 export async function printResult(
   finished: FinishedJob,
@@ -33,23 +33,26 @@ export function jobExitCode(job: Job): ExitCode {
 
 function formatResult({ job, bad: failures }: FinishedJob): string {
   // These are listed as not covered, with the file that needs them.
-  const placed = new Set(job.coverage?.notCovered.map(({ item }) => item))
-  const bad = failures.filter(({ item }) => !placed.has(item))
+  const listedAsNotCovered = new Set(job.coverage?.notCovered.map(({ item }) => item))
+  const remaining = failures.filter(({ item }) => !listedAsNotCovered.has(item))
   const { id, kind, state, reason, progress, startedAt, finishedAt } = job
   const seconds = (Date.parse(finishedAt ?? '') - Date.parse(startedAt ?? '')) / 1000
   const span = Number.isNaN(seconds) ? '' : ` in ${formatSeconds(seconds)}`
   const lines = [
     `${kind} ${state}${span}: ${formatOutcomes(job)}; ${prettyBytes(progress.bytes)}`,
     ...(reason === undefined ? [] : [reason]),
-    ...bad.slice(0, MOST_SHOWN).map((item) => `  ${formatItemResult(kind, item)}`),
+    ...remaining.slice(0, MAX_SHOWN).map((item) => `  ${formatItemResult(kind, item)}`),
   ]
-  if (bad.length > MOST_SHOWN) {
-    lines.push(`  and ${bad.length - MOST_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
+  if (remaining.length > MAX_SHOWN) {
+    lines.push(`  and ${remaining.length - MAX_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
   }
   return `${lines.join('\n')}\n`
 }
 
-/** Prints a job that is left to itself: its id alone for scripts, or the job as JSON. @throws CommandError as `print` */
+/**
+ * Prints only the job's ID, for scripts, or the job as JSON.
+ * @throws CommandError if the output cannot be written
+ */
 export async function printStarted(job: Job, { json }: { readonly json: boolean }): Promise<void> {
   if (json) return printJson(job)
   await print(`${job.id}\n`)

@@ -9,9 +9,9 @@ import { ProgressBars } from './progress-bars.ts'
 import { ProgressLines } from './progress-lines.ts'
 
 export interface WatchOptions {
-  /** No progress. */
+  /** Do not show progress. */
   readonly quiet: boolean
-  /** What the first Ctrl-C does: the job is cancelled and its end awaited, or left to itself. */
+  /** Whether the first Ctrl-C cancels the job and waits for it to end, or leaves it running. */
   readonly onInterrupt: 'cancel' | 'leave'
 }
 
@@ -19,13 +19,13 @@ export interface WatchOptions {
 export interface FinishedJob {
   readonly job: Job
   readonly bad: readonly JobItem[]
-  /** Ctrl-C cancelled it. */
+  /** True if Ctrl-C canceled the job. */
   readonly isInterrupted: boolean
 }
 
 /**
- * Shows a job on standard error until it is finished, and then requests the items that failed.
- * @throws CommandError as `followJob`; with exit code 130 if it is left before its end
+ * Shows a job's progress on standard error until it finishes, and then fetches the failed items.
+ * @throws the same errors as `streamJobEvents`, or CommandError with exit code 130 if the user stops watching
  */
 export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {
   using display = openDisplay(options)
@@ -35,12 +35,12 @@ export async function watchJob(client: AdminClient, id: string, options: WatchOp
       .request({ method: 'DELETE', path: ['jobs', id], schema: Job })
       .catch((error: CommandError) => display.say(`it could not be cancelled: ${error.message}`))
   }
-  using interruption = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()
+  using interrupts = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()
   // Only the command that started a job cancels it.
   const isStarted = options.onInterrupt === 'cancel'
-  const job = await showJob(client, id, { display, signal: interruption.signal, isStarted })
+  const job = await showJob(client, id, { display, signal: interrupts.signal, isStarted })
   display[Symbol.dispose]()
-  return { job, bad: await listBad(client, id), isInterrupted: interruption.hasCome && job.state === 'cancelled' }
+  return { job, bad: await listFailedItems(client, id), isInterrupted: interrupts.hasCome && job.state === 'cancelled' }
 }
 
 async function showJob(
@@ -66,8 +66,8 @@ async function showJob(
   return last
 }
 
-/** The items of a job that failed. @throws CommandError */
-async function listBad(client: AdminClient, id: string): Promise<JobItem[]> {
+/** @throws CommandError */
+async function listFailedItems(client: AdminClient, id: string): Promise<JobItem[]> {
   const items: JobItem[] = []
   const query = { outcome: 'failed', limit: 500 }
   for await (const page of client.pages({ path: ['jobs', id], query, schema: JobWithItems })) items.push(...page.items)

@@ -15,7 +15,7 @@ export interface Checkout {
   readonly changed: readonly string[]
   /** Tracked files that git stores through a filter other than Git LFS. */
   readonly filtered: readonly string[]
-  /** Tracked files whose changes git was told to overlook, with `--assume-unchanged` or `--skip-worktree`. */
+  /** Tracked files whose changes git ignores because of `--assume-unchanged` or `--skip-worktree`. */
   readonly overlooked: readonly string[]
   /** Files with an unresolved merge conflict. */
   readonly conflicted: readonly string[]
@@ -26,12 +26,12 @@ export interface Checkout {
   readonly converted: readonly string[]
 }
 
-interface Place {
+interface GitContext {
   readonly cwd: string
   readonly env?: NodeJS.ProcessEnv
 }
 
-const LIMIT_MS = 120_000
+const TIMEOUT_MS = 120_000
 const MAX_OUTPUT_BYTES = 200_000_000
 const SUBMODULE_MODE = '160000'
 
@@ -41,8 +41,9 @@ export function readCheckout(directory: string): Promise<Checkout> {
 }
 
 /**
- * Git refuses another user's checkout, as in a container job, because its configuration can run programs. This reads only the
- * index, from an empty repository, so `changed` and `converted` are empty. Throws as `readCheckout`.
+ * Git rejects another user's checkout, as in a container job, because its configuration can run programs. This reads
+ * only the index, from an empty repository, so `changed` and `converted` are empty.
+ * @throws Error if git fails
  */
 export async function readUntrustedCheckout(directory: string, workTree = directory): Promise<Checkout> {
   await using empty = await mkdtempDisposable(join(tmpdir(), 'terramirror-git-'))
@@ -52,33 +53,38 @@ export async function readUntrustedCheckout(directory: string, workTree = direct
   return await readIndex({ cwd: directory, env }, readUntrustedCheckout)
 }
 
-async function readIndex(place: Place, readSubmodule: (directory: string) => Promise<Checkout>): Promise<Checkout> {
-  const index = await git(place, ['ls-files', '--stage', '-v'])
-  const pathOf = (line: string): string => line.slice(line.indexOf('\t') + 1)
+async function readIndex(
+  context: GitContext,
+  readSubmodule: (directory: string) => Promise<Checkout>,
+): Promise<Checkout> {
+  const index = await git(context, ['ls-files', '--stage', '-v'])
+  const parsePath = (line: string): string => line.slice(line.indexOf('\t') + 1)
   // A line is `STATUS MODE OBJECT STAGE\tPATH`.
-  const matching = (pattern: RegExp): string[] => [...new Set(index.filter((line) => pattern.test(line)).map(pathOf))]
+  const matching = (pattern: RegExp): string[] => [
+    ...new Set(index.filter((line) => pattern.test(line)).map(parsePath)),
+  ]
   const checkout = {
     tracked: [] as string[],
-    untracked: await git(place, ['ls-files', '--others', '--exclude-standard']),
+    untracked: await git(context, ['ls-files', '--others', '--exclude-standard']),
     // This fails before the first commit.
-    changed: await git(place, ['diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--']).catch(
+    changed: await git(context, ['diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--']).catch(
       (): string[] => [],
     ),
-    filtered: await findFiltered(place, index.map(pathOf)),
+    filtered: await findFiltered(context, index.map(parsePath)),
     overlooked: matching(/^[hsS] /),
     conflicted: matching(/^M /i),
     executables: matching(/^. 100755 /),
     links: matching(/^. 120000 /),
-    converted: (await git(place, ['ls-files', '--eol']).catch((): string[] => []))
+    converted: (await git(context, ['ls-files', '--eol']).catch((): string[] => []))
       .filter((line) => /^i\/lf +w\/crlf +(?![^\t]*eol=crlf)/.test(line))
-      .map(pathOf),
+      .map(parsePath),
   }
   for (const line of index) {
-    const path = pathOf(line)
+    const path = parsePath(line)
     if (!line.startsWith(SUBMODULE_MODE, 2)) checkout.tracked.push(path)
-    else if (!existsSync(join(place.cwd, path, '.git'))) checkout.tracked.push(`${path}/`)
+    else if (!existsSync(join(context.cwd, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
-      const inner = await readSubmodule(join(place.cwd, path))
+      const inner = await readSubmodule(join(context.cwd, path))
       for (const key of Object.keys(inner) as (keyof Checkout)[]) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }
@@ -87,27 +93,31 @@ async function readIndex(place: Place, readSubmodule: (directory: string) => Pro
   return checkout
 }
 
-/** The files of a directory that differ from a tag: in the commit `until`, or else on disk. Throws as `readCheckout`. */
+/**
+ * Compares the tag with the commit `until`, or else with the files on disk.
+ * @throws Error if git fails
+ */
 export function findChanges(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
   const options = ['--name-only', '--no-renames', '--relative', '--ignore-submodules=untracked']
   return git({ cwd }, ['diff', ...options, `refs/tags/${tag}`, ...until, '--'])
 }
 
 /**
- * The tags that end with a version. Those that name the module or its directory win, then those without a prefix. Those that
- * name another directory never count. Throws as `readCheckout`.
+ * The tags that end with a version. Prefers tags that name the module or its directory, then tags without a prefix.
+ * Ignores tags that name another directory.
+ * @throws Error if git fails
  */
 export async function findTags(cwd: string, { name, version }: { name: string; version: string }): Promise<string[]> {
   const listed = (await run({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
   const tags = listed.filter((tag) => tag !== '' && !/\d\.?$/.test(tag.slice(0, -version.length)))
   if (tags.length === 0) return []
-  const words = (text: string): string => `-${text}-`.toLowerCase().replaceAll(/[^a-z\d]+/g, '-')
-  const endings = (path: string): string[] => path.split('/').map((_, at, parts) => words(parts.slice(at).join('/')))
+  const slugify = (text: string): string => `-${text}-`.toLowerCase().replaceAll(/[^a-z\d]+/g, '-')
+  const endings = (path: string): string[] => path.split('/').map((_, at, parts) => slugify(parts.slice(at).join('/')))
   const own = [name, (await run({ cwd }, ['rev-parse', '--show-prefix'])).trim()].flatMap(endings)
   const directories = await git({ cwd }, ['ls-tree', '-dr', '--name-only', '--full-tree', 'HEAD'])
   const names = [...own, ...directories.flatMap(endings)].sort((a, b) => b.length - a.length)
   const groups = Object.groupBy(tags, (tag) => {
-    const prefix = words(tag.slice(0, -version.length)).replace(/-v-$/, '-')
+    const prefix = slugify(tag.slice(0, -version.length)).replace(/-v-$/, '-')
     const named = names.find((each) => each !== '-' && prefix.endsWith(each))
     if (named === undefined) return prefix === '-' ? 'plain' : 'prefixed'
     return own.includes(named) ? 'own' : 'foreign'
@@ -115,26 +125,26 @@ export async function findTags(cwd: string, { name, version }: { name: string; v
   return groups.own ?? groups.plain ?? groups.prefixed ?? []
 }
 
-/** Throws as `readCheckout`. */
+/** @throws Error if git fails */
 export async function hasTags(cwd: string): Promise<boolean> {
   return (await run({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
 }
 
-async function findFiltered(place: Place, paths: readonly string[]): Promise<string[]> {
+async function findFiltered(context: GitContext, paths: readonly string[]): Promise<string[]> {
   // Three fields for each path: the path, the attribute, and its value.
-  const fields = await git(place, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
+  const fields = await git(context, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
   return paths.filter((_, index) => !/^(?:unspecified|unset|lfs|)$/.test(fields[3 * index + 2] ?? ''))
 }
 
-async function git(place: Place, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
-  return (await run(place, [command, '-z', ...args], input)).split('\0').slice(0, -1)
+async function git(context: GitContext, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
+  return (await run(context, [command, '-z', ...args], input)).split('\0').slice(0, -1)
 }
 
-async function run({ cwd, env: added }: Place, args: readonly string[], input = ''): Promise<string> {
-  // Git sets these for its hooks. They would make it take `cwd` for the top of the repository.
+async function run({ cwd, env: added }: GitContext, args: readonly string[], input = ''): Promise<string> {
+  // Git sets these for its hooks. They would make it treat `cwd` as the top of the repository.
   const { GIT_DIR, GIT_WORK_TREE, GIT_INDEX_FILE, ...env } = process.env
   try {
-    const options = { cwd, env: { ...env, ...added }, timeout: LIMIT_MS, maxBuffer: MAX_OUTPUT_BYTES }
+    const options = { cwd, env: { ...env, ...added }, timeout: TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES }
     const running = promisify(execFile)('git', args, options)
     // If git ends early, its own error says why.
     running.child.stdin?.on('error', () => undefined).end(input)

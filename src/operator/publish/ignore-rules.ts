@@ -5,7 +5,7 @@ import { wrongUse } from '../../command-line/command-error.ts'
 /** Takes the relative path of a file, or that of a directory with a final slash. */
 export type Matcher = (path: string) => boolean
 
-/** Matches as git would with these `.gitignore` files. Their directories end in a slash, except the top, which is empty. */
+/** Matches as git would with these `.gitignore` files. Each directory ends in a slash, or is empty for the top. */
 export function gitignoreMatcher(files: readonly (readonly [directory: string, text: string])[]): Matcher {
   const rules = ignore({ ignorecase: false, allowRelativePaths: true })
   // The last rule wins, and a deeper file overrides those above it.
@@ -22,10 +22,10 @@ export function gitignoreMatcher(files: readonly (readonly [directory: string, t
 }
 
 /**
- * Matches as Terraform's go-slug does. Unlike in git, only a leading slash anchors a pattern, and `!` also works below an
- * excluded directory. Where no rule matches a path, the result for its directory counts. Otherwise `test`, without a
- * slash, would not cover the files in `test/`, which go-slug uploads although no one means that.
- * @throws CommandError wrong use
+ * Matches like Terraform's go-slug. Unlike in git, only a leading slash anchors a pattern, and `!` also works below an
+ * excluded directory. A path that matches no rule inherits the result of its directory. Otherwise `test` would not
+ * cover the files in `test/`, which go-slug uploads although no one intends that.
+ * @throws CommandError (usage)
  */
 export function terraformignoreMatcher(text: string): Matcher {
   const rules = text.split('\n').flatMap((line, index) => {

@@ -21,7 +21,7 @@ import { LIMITS, type ModuleEntry, openModuleSource } from './module-source.ts'
 import { findUses } from './module-use.ts'
 import { type LeftOut, type Release, type ReleaseContent, reading } from './release.ts'
 
-/** Every version of the mirror removes a directory that encloses all files. With this file beside it, none does. */
+/** Every version of the mirror strips a directory that encloses all files. This file, next to it, prevents that. */
 const TOP_MARKER = '.terramirror-keep'
 
 const UNVERSIONED =
@@ -63,7 +63,11 @@ async function readRelease(root: string, options: ModuleOptions, resources: Asyn
   ]
   const findings = await checkFiles(files, { selection, reasons, absent })
   const leftOut = summarize(reasons)
-  const doubts = [...selection.doubts, ...findings.doubts, ...askForDecisions(leftOut, findings.used, options.strict)]
+  const strictErrors = [
+    ...selection.strictErrors,
+    ...findings.strictErrors,
+    ...reportUndecidedFiles(leftOut, findings.used, options.strict),
+  ]
   const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof Patterns): string[] =>
     options[option]
@@ -77,14 +81,14 @@ async function readRelease(root: string, options: ModuleOptions, resources: Asyn
       ...selection.errors,
       ...unmatched('include'),
       ...findings.errors,
-      ...(options.strict ? doubts : []),
+      ...(options.strict ? strictErrors : []),
     ],
     warnings: [
       ...source.warnings,
       ...selection.warnings,
       ...unmatched('exclude'),
       ...findings.warnings,
-      ...(options.strict ? [] : doubts),
+      ...(options.strict ? [] : strictErrors),
     ],
   }
 }
@@ -101,43 +105,43 @@ async function checkFiles(
   const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
   const missing = [...leftOut.map((path) => path.replace(/\/$/, '')), ...absent]
   const module = await checkModule(files, { leftOut: missing })
-  const faults = new Map([...absent.map((path) => [path, ABSENT] as const), ...(await checkBeginnings(files))])
+  const faults = new Map([...absent.map((path) => [path, ABSENT] as const), ...(await findLfsPointersAndCrlf(files))])
   const damaged = new Set(faults.keys())
   const uses = await findUses(await module.listTexts(), { files, missing, damaged })
   const mentioned: string[] = []
   for (const path of leftOut) {
-    const reasonOfGit = selection.reasonOfGit(path)
+    const gitReason = selection.reasonOfGit(path)
     // Excluding a file that git would leave out anyway confirms that the module works without it.
-    const isConfirmed = reasons.get(path) === REASONS.excluded && reasonOfGit !== undefined
-    if (reasons.get(path) === reasonOfGit) faults.set(path, UNVERSIONED)
+    const isConfirmed = reasons.get(path) === REASONS.excluded && gitReason !== undefined
+    if (reasons.get(path) === gitReason) faults.set(path, UNVERSIONED)
     else if (uses.get(path)?.isNeeded && !isConfirmed) faults.set(path, 'is left out. Add it with --include.')
     else if (uses.has(path) && reasons.get(path) === REASONS.terraformignore) mentioned.push(path)
   }
   const hasRoot = [...files.keys()].some((path) => isModuleFile(path) && !path.includes('/'))
-  const userOf = (path: string): string | undefined => {
+  const findReferrer = (path: string): string | undefined => {
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
       : isModuleFile(path) && module.isCallable(parentOf(path), damaged.has(path))
     return isConfiguration ? 'Terraform' : uses.get(path)?.place
   }
   const errors = [...module.errors]
-  const doubts: string[] = []
+  const strictErrors: string[] = []
   for (const [fault, all] of Map.groupBy(faults.keys(), (path) => faults.get(path))) {
-    for (const [user, [path, ...more]] of Map.groupBy(all, userOf)) {
+    for (const [referrer, [path, ...more]] of Map.groupBy(all, findReferrer)) {
       const others = naming('The same applies to', more)
-      if (user !== undefined) errors.push([`${user} may use ${path}, which ${fault}`, ...others].join(' '))
-      else if (fault !== UNVERSIONED) doubts.push([`${path} ${fault}`, ...others].join(' '))
+      if (referrer !== undefined) errors.push([`${referrer} may use ${path}, which ${fault}`, ...others].join(' '))
+      else if (fault !== UNVERSIONED) strictErrors.push([`${path} ${fault}`, ...others].join(' '))
     }
   }
-  const used = new Set([...faults.keys()].filter(userOf).flatMap(withDirectories))
-  const warnings = [...Map.groupBy(mentioned, (path) => uses.get(path)?.place)].flatMap(([place, paths]) =>
-    naming(`${place} may use files that .terraformignore leaves out (see --include)`, paths),
+  const used = new Set([...faults.keys()].filter(findReferrer).flatMap(withDirectories))
+  const warnings = [...Map.groupBy(mentioned, (path) => uses.get(path)?.place)].flatMap(([location, paths]) =>
+    naming(`${location} may use files that .terraformignore leaves out (see --include)`, paths),
   )
-  return { errors, doubts, used, warnings: [...module.warnings, ...warnings] }
+  return { errors, strictErrors, used, warnings: [...module.warnings, ...warnings] }
 }
 
-/** Names what is left out although no one chose that. Never suggests publishing a secret. */
-function askForDecisions(leftOut: readonly LeftOut[], used: ReadonlySet<string>, strict: boolean): string[] {
+/** Reports files that are left out without an explicit decision. Never suggests publishing a secret. */
+function reportUndecidedFiles(leftOut: readonly LeftOut[], used: ReadonlySet<string>, strict: boolean): string[] {
   const having = (...some: string[]) => leftOut.filter(({ reason }) => some.includes(reason)).map(({ path }) => path)
   const unversioned = having(REASONS.ignored, REASONS.untracked)
   if (!strict)
@@ -180,7 +184,7 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
 }
 
 /** By default, CI systems check out the pointers of Git LFS, and Git for Windows converts line endings. */
-async function checkBeginnings(files: ReadonlyMap<string, ReleaseContent>): Promise<Map<string, string>> {
+async function findLfsPointersAndCrlf(files: ReadonlyMap<string, ReleaseContent>): Promise<Map<string, string>> {
   const faults = new Map<string, string>()
   for (const [path, { size, executable, read }] of files) {
     const beginning = (await firstPiece(read())).toString()

@@ -38,7 +38,7 @@ export const REASONS = {
 export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
-  /** The same, if only git decided. */
+  /** Like `reasonToLeaveOut`, but considers only git. */
   reasonOfGit(path: string): string | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
   readonly entries: readonly ModuleEntry[]
@@ -46,18 +46,18 @@ export interface Selection {
   readonly absent: readonly string[]
   readonly errors: readonly string[]
   /** Errors with `--strict`, and otherwise warnings. */
-  readonly doubts: readonly string[]
+  readonly strictErrors: readonly string[]
   readonly warnings: readonly string[]
 }
 
-/** What git says about the files of a source. */
+/** The git status of a source's files. */
 interface GitView {
   readonly isTracked: Matcher
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
   readonly checkout?: Checkout
-  /** What git could not tell. */
-  readonly doubts?: readonly string[]
+  /** Messages about checks that git could not perform. */
+  readonly strictErrors?: readonly string[]
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
@@ -101,7 +101,7 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
   const unnamed = (some?: readonly string[]) =>
     published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
   const tag = git.checkout && source.directory ? await compareWithTag(source.directory, options) : undefined
-  const movedOn = published(tag?.committed).filter(isModuleFile)
+  const committedSinceTag = published(tag?.committed).filter(isModuleFile)
   // Git no longer tracks a file that was deleted after the tag.
   const differing = (tag?.changed ?? []).filter((path) =>
     present.has(path.normalize()) ? unnamed([path]).length > 0 : !isExcluded(path) && !isInTerraformignore(path),
@@ -109,7 +109,7 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
   return {
     reasonToLeaveOut,
     reasonOfGit: git.reasonToLeaveOut,
-    entries: git.checkout ? await asInGit(git.checkout, source.entries) : source.entries,
+    entries: git.checkout ? await restoreGitAttributes(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
       ...naming(
@@ -126,14 +126,14 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
       ),
       ...naming(
         `These files differ from the git tag of ${options.version} (check out that tag, or pass another version)`,
-        movedOn,
+        committedSinceTag,
       ),
     ],
-    doubts: [
-      ...(git.doubts ?? []),
+    strictErrors: [
+      ...(git.strictErrors ?? []),
       ...naming(
         `These files differ from the git tag ${tag?.name} (check out that tag, or confirm each by name with --include or --exclude)`,
-        differing.filter((path) => !movedOn.includes(path)),
+        differing.filter((path) => !committedSinceTag.includes(path)),
       ),
     ],
     warnings: [
@@ -144,7 +144,10 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
   }
 }
 
-/** Of several tags, the closest one counts. `committed` is empty unless the tag is this module's beyond doubt. */
+/**
+ * Of several tags, uses the one with the fewest changes. `committed` is empty unless the tag is certainly this
+ * module's.
+ */
 async function compareWithTag(directory: string, options: ModuleOptions) {
   const { top, workTree } = new LocalDirectory(directory)
   const compare = async (name: string) => {
@@ -171,8 +174,11 @@ export function patternMatcher(patterns: readonly string[]): Matcher {
   ])
 }
 
-/** Without `core.symlinks`, git writes a link as a file that holds its target. Without `core.fileMode`, modes are lost. */
-async function asInGit(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
+/**
+ * Restores links, modes and line endings. Without `core.symlinks`, git writes a link as a file that contains its
+ * target. Without `core.fileMode`, modes are lost.
+ */
+async function restoreGitAttributes(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
   const executables = new Set(checkout.executables)
   const links = new Set(checkout.links)
   const converted = new Set(checkout.converted)
@@ -211,10 +217,13 @@ async function queryGit(source: ModuleSource): Promise<GitView> {
     })
     .catch((error: Error) => error)
   if (checkout instanceof Error) {
-    return { ...(await byIgnoreFiles()), doubts: [`Git cannot list the files, ${consequence}: ${checkout.message}`] }
+    return {
+      ...(await byIgnoreFiles()),
+      strictErrors: [`Git cannot list the files, ${consequence}: ${checkout.message}`],
+    }
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
-  return { ...viewOfCheckout(checkout), checkout, doubts: unchecked }
+  return { ...viewOfCheckout(checkout), checkout, strictErrors: unchecked }
 }
 
 function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {
@@ -232,7 +241,7 @@ function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {
   }
 }
 
-/** Whoever packed an archive chose its files. An ignored file in it may be a build output, or tracked all the same. */
+/** Whoever packed an archive chose its files. An ignored file in it may be a build output, or tracked anyway. */
 async function viewOfArchive(source: ModuleSource): Promise<GitView> {
   const isIgnored = await readGitignores(source, undefined)
   const ignored = source.entries
@@ -242,7 +251,9 @@ async function viewOfArchive(source: ModuleSource): Promise<GitView> {
   return { isTracked: () => false, reasonToLeaveOut: () => undefined, warnings }
 }
 
-/** The rules of a source, and those of the repository around it, unless they ignore the whole source as a build output. */
+/**
+ * The source's own rules, plus those of the enclosing repository unless they ignore the whole source as a build output.
+ */
 async function readGitignores(source: ModuleSource, local: LocalDirectory | undefined): Promise<Matcher> {
   const own = await readTexts(source, (path) => posix.basename(path) === '.gitignore')
   const below = (prefix: string) =>
@@ -260,9 +271,9 @@ async function readGitignores(source: ModuleSource, local: LocalDirectory | unde
   return (path) => matches(prefix + path)
 }
 
-async function readTexts({ entries, directory }: ModuleSource, isWanted: Matcher): Promise<[string, string][]> {
+async function readTexts({ entries, directory }: ModuleSource, shouldRead: Matcher): Promise<[string, string][]> {
   const texts: [string, string][] = []
-  for (const entry of entries.filter(({ path }) => isWanted(path))) {
+  for (const entry of entries.filter(({ path }) => shouldRead(path))) {
     const { path } = entry
     const bytes = entry.kind === 'file' ? buffer(entry.content()) : directory && readFile(join(directory, path))
     if (bytes) texts.push([path, textOf(await reading(path, bytes), path)])

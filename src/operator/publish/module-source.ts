@@ -25,7 +25,10 @@ export interface ModuleSource {
 /** These only protect this machine. The mirror has its own limits. */
 export const LIMITS = { files: 1_000_000, unpackedBytes: 20e9, downloadBytes: 20e9 }
 
-/** The files of an archive can be read until `resources` is disposed of. @throws CommandError; MirrorError `MODULE_INVALID` */
+/**
+ * The files of an archive can be read until `resources` is disposed of.
+ * @throws CommandError, MirrorError `MODULE_INVALID`
+ */
 export async function openModuleSource(path: string, resources: AsyncDisposableStack): Promise<ModuleSource> {
   if (!(await reading(path, stat(path))).isDirectory()) return await openArchive(path, resources)
   return { directory: path, entries: await reading(path, listDirectory(path, '')), warnings: [] }

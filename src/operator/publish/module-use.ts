@@ -10,7 +10,7 @@ import { withDirectories } from './module-selection.ts'
 export interface Use {
   /** `FILE:LINE`, or only the file. */
   readonly place: string
-  /** More than a name: a path that begins with `path.module`, and that matches no published file. */
+  /** True for a path that begins with `path.module` and matches no published file. A bare name is not enough. */
   readonly isNeeded: boolean
 }
 
@@ -23,7 +23,7 @@ interface Mention {
   readonly isName?: boolean
 }
 
-/** Tools leave these next to the source code. They count only by their own path. */
+/** Tools leave these next to the source code. Only a reference to their exact path counts. */
 const TOOL_OUTPUT = new RegExp(
   [
     /(?:^|\/)(?:__pycache__|\.\w+_cache|\.tox|\.hypothesis|\.nyc_output|htmlcov)\//,
@@ -50,16 +50,16 @@ const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
 const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
 
 /**
- * Defines which files a module may use: each file or directory whose path appears in its Terraform files, or in a file that
- * it may use. Comments, descriptions and files that the module creates do not count.
- * @param missing what the release lacks; a directory with unknown files ends in a slash
- * @param damaged what belongs in the release, so that even a path without a known part may mean it
+ * Finds the files that a module may use: each file or directory whose path appears in its Terraform files, or in
+ * another file that it may use. Comments, descriptions and files that the module creates do not count.
+ * @param missing the paths that the release lacks. A directory with unknown files ends in a slash
+ * @param damaged the paths that belong in the release, so that even a path without a known part may refer to them
  */
 export async function findUses(
   texts: readonly ModuleText[],
   { files, missing, damaged }: { files: PackageFiles; missing: readonly string[]; damaged: ReadonlySet<string> },
 ): Promise<Map<string, Use>> {
-  const find = pathFinder([...files.keys(), ...missing])
+  const find = createPathFinder([...files.keys(), ...missing])
   const outputs = texts.filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
   const created = outputs
     .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
@@ -93,7 +93,7 @@ export async function findUses(
     const module = parentOf(file)
     const mention = { place: `${file}:${line}`, module }
     for (const pattern of pathsIn(text, module)) reach(pattern, { ...mention, isCertain })
-    reachNames(module, namesIn(text, open.has(module)), mention)
+    reachNames(module, extractPathNames(text, open.has(module)), mention)
     if (BARE_PATH.test(text)) reachDamaged(module, mention)
   }
   // The loop also visits the files that it adds.
@@ -107,12 +107,12 @@ export async function findUses(
       ? whole.replaceAll(IN_IMAGE, (lines) => lines.replaceAll(/./g, ''))
       : whole
     const knowsDirectory = open.has(module) || OWN_DIRECTORY.test(content)
-    const made = namesIn(content.match(CREATES)?.join(' ') ?? '', true)
+    const made = extractPathNames(content.match(CREATES)?.join(' ') ?? '', true)
     if (parentOf(path) !== module) reachDamaged(parentOf(path), { place: path, module })
     for (const glob of content.match(/\*\.\w+/g) ?? []) reachDamaged(joinPath(module, glob), { place: path, module })
     for (const [index, line] of content.includes('\0') ? [] : content.split('\n').entries()) {
       const mention = { place: `${path}:${index + 1}`, module }
-      const names = namesIn(line, knowsDirectory).filter(
+      const names = extractPathNames(line, knowsDirectory).filter(
         (name) => !made.some((each) => `${name}/`.startsWith(`${each}/`)),
       )
       reachNames(parentOf(path), names, mention)
@@ -127,10 +127,10 @@ function isSpecific(pattern: string): boolean {
 }
 
 /**
- * The relative paths in a text of any language, with `*` for variables. Words such as `logs` and `/tmp` have many meanings,
- * so they count only where the text can know its own directory.
+ * The relative paths in a text of any language, with `*` for variables. Words such as `logs` and `/tmp` are ambiguous,
+ * so they count only if the text can know its own directory.
  */
-function namesIn(source: string, knowsDirectory: boolean): string[] {
+function extractPathNames(source: string, knowsDirectory: boolean): string[] {
   const code = source
     .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*/g, '')
     .replaceAll(/\$\{\w+:?[-=]([^{}]+)\}/g, '$1')
@@ -149,7 +149,7 @@ function namesIn(source: string, knowsDirectory: boolean): string[] {
 }
 
 /** Finds the paths that a pattern matches, that are below a match, or whose unknown files may match. */
-function pathFinder(paths: readonly string[]): (pattern: string) => string[] {
+function createPathFinder(paths: readonly string[]): (pattern: string) => string[] {
   const pairs = paths.flatMap((path) => ['', ...withDirectories(path)].map((above) => ({ above, path })))
   const below = Map.groupBy(pairs, ({ above }) => above.replace(/\/$/, ''))
   const unknown = paths.filter((path) => path.endsWith('/'))

@@ -52,9 +52,9 @@ export async function openSigning(
   await unlock(part.keyPacket as SecretKeyPacket, signKey, passphraseFile)
   const signer = await startSigning(key, part.getKeyID())
   const signed = async function* (bytes: AsyncIterable<Uint8Array>) {
-    for await (const piece of bytes) {
-      await signer.update(piece)
-      yield piece
+    for await (const chunk of bytes) {
+      await signer.update(chunk)
+      yield chunk
     }
   }
   return {
@@ -67,7 +67,7 @@ export async function openSigning(
   }
 }
 
-/** Names the signatures beside a new export, other than `current`. They are the user's files, so they stay. */
+/** Warns about signature files next to a new export, other than `current`. They are the user's files, so they stay. */
 export async function warnOfStaleSignatures(tar: string, current: string | undefined): Promise<void> {
   for (const file of await findSignatureFiles(tar)) {
     if (current === undefined || resolve(file) !== resolve(current))

@@ -4,9 +4,9 @@ import { findSignatureFiles, readSignatureFiles } from '../../terraform/verify/s
 import type { AdminClient } from '../api/client.ts'
 
 /**
- * The signature to send with each file, as the API takes it. A `named` signature is always sent, so that a mirror that
- * cannot verify it rejects the import. One that merely lies beside an export must not stop an import that needs none.
- * @throws MirrorError `EXPORT_UNVERIFIED`; CommandError
+ * The signature to send with each file, encoded for the API. A `named` signature is always sent, so a mirror that
+ * cannot verify it rejects the import. A signature found next to an export is sent only if the mirror requires one.
+ * @throws MirrorError `EXPORT_UNVERIFIED`, CommandError
  */
 export async function selectSignatures(
   client: AdminClient,

@@ -30,14 +30,14 @@ interface Candidate {
 
 type ReadCandidate = Candidate & {
   readonly needs: Needs
-  /** Those that its sources depend on. */
+  /** The variables that its sources depend on. */
   readonly variables: readonly string[]
 }
 
 /**
- * Finds the roots in and below a directory, and reads the files that the mirror needs to know their calls. The same
- * reader runs here and in the mirror, so exactly the files that it opens are sent.
- * @throws CommandError wrong use, if there is no configuration, or if the directory itself is unreadable or too large
+ * Finds the root modules in and below a directory, and reads the files that the mirror needs to find their
+ * dependencies. The same reader runs here and in the mirror, so exactly the files that it opens are sent.
+ * @throws CommandError (usage) if there is no configuration, or if the directory itself is unreadable or too large
  */
 export async function readConfigurationDirectory(
   directory: string,
@@ -176,14 +176,14 @@ function chooseRoots(candidates: readonly ReadCandidate[]): ReadCandidate[] {
     ({ path, kinds, needs }) =>
       !called.has(path) || kinds.has('lock') || needs.roots.has(path) || (path === '' && kinds.has('module')),
   )
-  // What no root leads to is a root itself, such as directories that only call each other.
+  // A directory that no root reaches is a root itself, such as directories that only call each other.
   const reached = calledBy(roots)
   return [...new Set([...roots, ...candidates.filter(({ path }) => !reached.has(path))])]
 }
 
 /**
- * Only plain configuration decides the exit code: the named directory if it has any, else the roots below it. Everything
- * else is best effort, unless there is nothing else.
+ * Only plain configuration decides the exit code: that of the named directory if it has any, otherwise the roots below
+ * it. The rest is best effort, unless there is no plain configuration at all.
  */
 function listOptional(all: readonly Candidate[], roots: readonly ReadCandidate[], recorded: RecordedFiles): string[] {
   if (!all.some(({ isPlain }) => isPlain)) return []

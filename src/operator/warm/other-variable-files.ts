@@ -8,8 +8,8 @@ import { kindOfFile } from '../../terraform/hcl/file-names.ts'
 import { joinPath, parseText } from '../../terraform/hcl/source-tree.ts'
 
 /**
- * Reports the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable which a module source
- * of this root depends on. Nothing tells whether `init` gets such a file. Its values are not sent.
+ * Reports the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable used in one of
+ * this root's module sources. We cannot know whether `init` gets such a file, and its values are not sent.
  */
 export function reportOtherVariableFiles(local: LocalDirectory, root: string, names: readonly string[]): NotCovered[] {
   if (names.length === 0) return []

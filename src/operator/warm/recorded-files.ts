@@ -10,7 +10,7 @@ import { NamedVariableFile } from '../../terraform/hcl/terragrunt/variable-file.
 import type { ObjectValue } from '../../terraform/hcl/value.ts'
 import { redactVersionFile } from '../../terraform/protocol/version-files.ts'
 
-/** The API takes no more than this. */
+/** The API's limits. */
 const MAX_FILE_BYTES = 1_000_000
 const MAX_PATH_LENGTH = 1_000
 
@@ -25,7 +25,7 @@ export class RecordedFiles {
   readonly linkedFiles = new Set<string>()
   /** By path. */
   readonly skipped = new Map<string, NotCovered>()
-  /** Of those, the configuration and lock files that are not links, so that `init` certainly reads them. */
+  /** The skipped configuration and lock files that are not links, so that `init` certainly reads them. */
   readonly skippedConfiguration = new Set<string>()
   /** The configuration files of each directory that was listed. */
   readonly listed = new Map<string, readonly string[] | undefined>()
@@ -52,13 +52,13 @@ export class RecordedFiles {
   #list(directory: string): readonly string[] | undefined {
     if (!this.listed.has(directory)) {
       const entries = this.#local.find(directory)?.isDirectory ? this.#entries(directory) : []
-      const names = entries.filter((entry) => this.#counts(directory, entry)).map(({ name }) => name)
+      const names = entries.filter((entry) => this.#isUsableConfigFile(directory, entry)).map(({ name }) => name)
       this.listed.set(directory, names.length === 0 ? undefined : names)
     }
     return this.listed.get(directory)
   }
 
-  #counts(directory: string, { name, kind, isLink, isDirectory }: Entry): boolean {
+  #isUsableConfigFile(directory: string, { name, kind, isLink, isDirectory }: Entry): boolean {
     if (isDirectory || kindOfFile(name) === undefined) return false
     // A variable file that cannot be read only matters if a source needs a variable, which is then reported.
     if (kindOfFile(name) === 'variables') return kind !== 'broken'
@@ -80,7 +80,7 @@ export class RecordedFiles {
     }
   }
 
-  /** @throws CommandError wrong use, for a configuration file in the named directory itself that is not text */
+  /** @throws CommandError (usage) for a configuration file in the named directory itself that is not text */
   #read(path: string, isSecret = false): string | undefined {
     const known = this.texts.get(path)
     if (known) return known
@@ -170,7 +170,7 @@ export class RecordedFiles {
   #skip(file: string, reason: string, remedy = `Change that, ${PULL_THROUGH}`): undefined {
     if (kindOfFile(posix.basename(file)) !== 'variables')
       this.skipped.set(file, { file, reason: `not read: ${reason}`, remedy })
-    // An empty text would pass for its content.
+    // An empty text would be mistaken for the file's content.
     this.texts.delete(file)
     return undefined
   }

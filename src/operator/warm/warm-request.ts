@@ -9,10 +9,9 @@ import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseWarmList, parseWarmSource, parseWarmWords } from '../../terraform/protocol/warm-source.ts'
 import { readConfigurationDirectory } from './configuration-directory.ts'
 
-/** What the command line says is to be warmed. */
 export interface WarmSelection {
   /** Providers and at most one directory. */
-  readonly words: readonly string[]
+  readonly args: readonly string[]
   readonly module: readonly string[]
   readonly lockFile: readonly string[]
   readonly fromFile: readonly string[]
@@ -30,7 +29,7 @@ export interface WarmSelection {
   readonly strict?: boolean
 }
 
-/** Makes the request for the API of it. @throws CommandError wrong use */
+/** @throws CommandError (usage) */
 export async function readWarmRequest(selection: WarmSelection): Promise<WarmRequest> {
   try {
     return await readSelection(selection)
@@ -40,10 +39,10 @@ export async function readWarmRequest(selection: WarmSelection): Promise<WarmReq
 }
 
 async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
-  const { words, module: modules, lockFile, fromFile, followModules, dryRun } = selection
+  const { args, module: modules, lockFile, fromFile, followModules, dryRun } = selection
   const { recursive = true, exclude = [], env = [] } = selection
   const clients = [...new Set(selection.for)]
-  const directories = words.filter(isDirectory)
+  const directories = args.filter(isDirectory)
   const [directory] = directories
   if (directories.length > 1) throw wrongUse('name one directory at a time, or their parent directory')
   if (directory === undefined && (!recursive || exclude.length + env.length > 0))
@@ -53,7 +52,7 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
       ? {}
       : await readConfigurationDirectory(directory, { recursive, exclude, environment: readEnvironment(env) })
   const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFile(file), file)))
-  const named = [parseWarmWords(words.filter((word) => !isDirectory(word))), ...lists]
+  const named = [parseWarmWords(args.filter((word) => !isDirectory(word))), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
@@ -76,8 +75,8 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
 }
 
 /**
- * An older mirror skips the kinds of files that it does not know, and reports nothing that `--strict` could fail on. It does reject
- * unknown keys, so this spells out the defaults of the keys that came with those features.
+ * An older mirror silently skips the kinds of files that it does not know, so `--strict` would pass. It does reject
+ * unknown keys, so this explicitly sends the defaults of the keys that came with those features.
  */
 function guardAgainstOlderMirrors(
   sent: Partial<WarmRequest>,
@@ -94,7 +93,7 @@ function guardAgainstOlderMirrors(
   }
 }
 
-/** As Terraform tells local modules from others. */
+/** The same rule by which Terraform recognizes local modules. */
 function isDirectory(word: string): boolean {
   return /^(?:\.{1,2}(?:\/|$)|\/)/.test(word)
 }

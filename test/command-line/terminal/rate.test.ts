@@ -1,18 +1,18 @@
 import { expect, test } from 'vitest'
 import { Rate } from '../../../src/command-line/terminal/rate.ts'
 
-test('a rate is that of the last ten seconds, and falls to nothing when nothing comes', () => {
+test('the transfer rate covers the last ten seconds, and drops toward zero during a stall', () => {
   const rate = new Rate()
   rate.add(0, 0)
   expect(rate.perSecond(100)).toBeUndefined()
   for (let second = 1; second <= 20; second++) rate.add(1_000_000 * second, 1000 * second)
   expect(rate.perSecond(20_000)).toBe(1_000_000)
-  // Half of the window was silent.
+  // No bytes arrived for half of the window.
   expect(rate.perSecond(25_000)).toBeCloseTo(500_000, -5)
   expect(rate.perSecond(60_000)).toBeLessThan(30_000)
 })
 
-test('a burst before the window does not count', () => {
+test('the transfer rate ignores a burst before the ten-second window', () => {
   const rate = new Rate()
   rate.add(0, 0)
   rate.add(900_000_000, 1000)
@@ -20,7 +20,7 @@ test('a burst before the window does not count', () => {
   expect(rate.perSecond(30_000)).toBe(1000)
 })
 
-test('fewer bytes than before, as after a restart, start a new measurement', () => {
+test('the rate measurement restarts when the byte count drops, as after a mirror restart', () => {
   const rate = new Rate()
   rate.add(0, 0)
   rate.add(5_000_000, 1000)
@@ -29,7 +29,7 @@ test('fewer bytes than before, as after a restart, start a new measurement', () 
   expect(rate.perSecond(3000)).toBe(1000)
 })
 
-test('the first bytes after a long pause do not predict the rest', () => {
+test('the rate measurement restarts after a long pause', () => {
   const rate = new Rate()
   rate.add(4_000_000, 0)
   rate.add(4_064_000, 30_000)

@@ -4,20 +4,20 @@ import { formatFacts } from '../../../src/command-line/terminal/facts.ts'
 import { printable } from '../../../src/command-line/terminal/printable.ts'
 import { Table } from '../../../src/command-line/terminal/table.ts'
 
-test('what a terminal would obey is shown instead', () => {
+test('control characters are replaced before text is printed to a terminal', () => {
   expect(printable('a\u001b[31mb\u009bc\r\u0007d\u202ee\nf\tg')).toBe(
     'a\ufffd[31mb\ufffdc\ufffd\ufffdd\ufffde\nf\ufffdg',
   )
   expect(printable('größer ✓ 日本')).toBe('größer ✓ 日本')
 })
 
-describe('a table', () => {
+describe('TextTable', () => {
   const columns = [
     { title: 'NAME', cell: ([name]: [string, number]) => name },
     { title: 'N', align: 'right' as const, cell: ([, number]: [string, number]) => String(number) },
   ]
 
-  test('has titles once, columns side by side, and no spaces at the end of a line', () => {
+  test('prints the header once, aligns the columns, and leaves no trailing spaces', () => {
     const table = new Table(columns)
     expect(
       table.format([
@@ -29,12 +29,12 @@ describe('a table', () => {
     expect(table.format([])).toBe('')
   })
 
-  test('keeps a cell with line breaks in its line', () => {
+  test('replaces line breaks in a cell with spaces', () => {
     expect(new Table(columns).format([['a\nb', 1]])).toBe('NAME  N\na b   1\n')
   })
 })
 
-test('facts stand in two columns, several values below each other, and what is not known is left out', () => {
+test('labeled values are printed in two columns, one value per line, without empty rows', () => {
   const facts = formatFacts([
     ['a', 'one'],
     ['longer', ['x', 'y']],
@@ -51,7 +51,7 @@ test.each([
   [3_600_000, '1 h ago'],
   [2.5 * 86_400_000, '2 d ago'],
   [-90_000, 'in 1 min'],
-])('%d ms ago is %s', (passed, text) => {
+])('a time %d ms ago is formatted as "%s"', (passed, text) => {
   const now = Date.parse('2026-11-30T10:00:00.000Z')
   expect(formatAge(new Date(now - passed).toISOString(), now)).toBe(text)
 })
@@ -61,6 +61,6 @@ test.each([
   [59, '59 s'],
   [61, '1 min 1 s'],
   [7500, '2 h 5 min'],
-])('%d seconds are %s', (seconds, text) => {
+])('a duration of %d seconds is formatted as "%s"', (seconds, text) => {
   expect(formatSeconds(seconds)).toBe(text)
 })

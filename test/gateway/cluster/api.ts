@@ -6,7 +6,7 @@ import type { Resource } from '../../deploy/kubernetes.ts'
 import { sharedData } from '../../shared-data.ts'
 import { ADMIN_TOKEN, API_SERVER, authority } from './control-plane.ts'
 
-/* What the tests do in the cluster, as its administrator. */
+/** Kubernetes API calls that the tests make as the cluster's administrator. */
 
 export const GATEWAY_API = 'gateway.networking.k8s.io/v1'
 export const OWN_NAMESPACE = 'terramirror-gateway'

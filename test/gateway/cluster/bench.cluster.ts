@@ -21,29 +21,32 @@ import {
 } from './installation.ts'
 import { replicas } from './kubelet.ts'
 
-/* `npm run bench:gateway`: prints the figures of docs/internals/gateway.md with their targets. It needs curl and a quiet machine. */
+/**
+ * `npm run bench:gateway` prints the figures of docs/internals/gateway.md with their targets. It needs curl and an idle
+ * machine.
+ */
 
 const TRAEFIK_PORT = 9443
 
-test('setup', async () => {
+test('setup installs the gateway and the CRDs', async () => {
   await installGateway()
   await installCrds()
 })
 
-test('processor time for 1 GB', async () => {
+test("measures the gateway's CPU time for proxying 1 GB", async () => {
   await using origin = await startOrigin()
   await origin.publish({ provider: 'acme/large', version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 100e6 })
   const installed = await installMirror(origin)
   await using mirror = installed.mirror
-  await using _ = await installPlainMirror(origin, installed.front)
+  await using _ = await installPlainMirror(origin, installed.viaGateway)
   await using traefik = await startTraefik(mirror.caPem)
-  writeFileSync('/run/trusted.pem', [mirror.caPem, installed.front.ca, authority.caPem].join('\n'))
+  writeFileSync('/run/trusted.pem', [mirror.caPem, installed.viaGateway.ca, authority.caPem].join('\n'))
   const curl = `-sSf --http1.1 --cacert /run/trusted.pem --resolve terramirror:8443:${MIRROR_ADDRESS} -o /dev/null --noproxy *`
   const measure = async (host: string, processes: ChildProcess[], ...options: string[]) => {
-    const before = processorMs(processes)
+    const before = cpuTimeMs(processes)
     const url = `https://${host}${mirror.archivePath('acme/large', '1.0.0', 'linux_amd64')}`
     for (let count = 0; count < 10; count++) await promisify(execFile)('curl', [...curl.split(' '), ...options, url])
-    return processorMs(processes) - before
+    return cpuTimeMs(processes) - before
   }
   const gateways = [...replicas.values()].map(({ child }) => child)
   const rounds = []
@@ -73,7 +76,7 @@ test('processor time for 1 GB', async () => {
   )
 })
 
-test('a round with 1,000 routes', async () => {
+test('measures the time and memory to reconcile 1,000 routes', async () => {
   const listeners = [{ name: 'http', port: 80, protocol: 'HTTP' }]
   const gateway = object(GATEWAY_API, 'Gateway', 'ci/many', { spec: { gatewayClassName: 'terramirror', listeners } })
   const routes = Array.from({ length: 1000 }, (_, index) => {
@@ -101,7 +104,7 @@ test('a round with 1,000 routes', async () => {
 })
 
 /** A second mirror, without TLS, for requests with the header `backend: plain`. */
-async function installPlainMirror(origin: TestOrigin, front: Question): Promise<AsyncDisposable> {
+async function installPlainMirror(origin: TestOrigin, gatewayRequest: Question): Promise<AsyncDisposable> {
   const port = 8080
   const mirror = await spawnMirror({
     origin,
@@ -114,7 +117,7 @@ async function installPlainMirror(origin: TestOrigin, front: Question): Promise<
   const spec = { parentRefs: [{ name: 'terramirror' }], rules: [{ matches, backendRefs: [{ name: 'plain', port }] }] }
   const service = object('v1', 'Service', 'ci/plain', { spec: { ports: [{ port }] } })
   await create(service, endpointSlice('plain', { port }), object(GATEWAY_API, 'HTTPRoute', 'ci/plain', { spec }))
-  await expectEverywhere({ ...front, path: '/healthz' }, 200)
+  await expectEverywhere({ ...gatewayRequest, path: '/healthz' }, 200)
   return mirror
 }
 
@@ -130,13 +133,13 @@ async function startTraefik(mirrorCa: string | undefined): Promise<Daemon> {
   writeFileSync('/run/peer.yaml', JSON.stringify({ http, tls: { certificates: [{ certFile: cert, keyFile: key }] } }))
   const flags = ['--providers.file.filename=/run/peer.yaml', `--entrypoints.https.address=127.0.0.1:${TRAEFIK_PORT}`]
   const traefik = new Daemon(['traefik', ...flags, '--global.checknewversion=false'])
-  const question = { address: '127.0.0.1', port: TRAEFIK_PORT, host: 'localhost', ca: authority.caPem, path: DISCOVERY }
-  await expect.poll(() => outcomeOf(question).catch(() => traefik.output)).toBe(200)
+  const request = { address: '127.0.0.1', port: TRAEFIK_PORT, host: 'localhost', ca: authority.caPem, path: DISCOVERY }
+  await expect.poll(() => outcomeOf(request).catch(() => traefik.output)).toBe(200)
   return traefik
 }
 
 /** User and system time of all threads. */
-function processorMs(processes: ChildProcess[]): number {
+function cpuTimeMs(processes: ChildProcess[]): number {
   const ticks = processes.flatMap(({ pid }) =>
     readFileSync(`/proc/${pid}/stat`, 'utf8')
       .replace(/^.*\) /, '')

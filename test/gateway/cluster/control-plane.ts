@@ -12,9 +12,9 @@ if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces(
   throw new Error('kube-proxy changes the firewall, so this must run in its own network: npm run test:cluster')
 }
 
-const FOLDER = '/run/cluster'
+const DIRECTORY = '/run/cluster'
 const CONTROLLERS = ['endpointslice', 'deployment', 'replicaset'].map((name) => `${name}-controller`)
-export const KUBECONFIG = `${FOLDER}/kubeconfig`
+export const KUBECONFIG = `${DIRECTORY}/kubeconfig`
 export const API_SERVER = 'https://127.0.0.1:6443'
 export const ADMIN_TOKEN = randomUUID()
 /** Issues the certificate of the API server, and those in the tests' Secrets. */
@@ -48,13 +48,13 @@ export async function startControlPlane(): Promise<void> {
       users: [{ name: 'admin', user: { token: ADMIN_TOKEN } }],
     }),
   }
-  mkdirSync(FOLDER)
-  for (const [name, text] of Object.entries(files)) writeFileSync(`${FOLDER}/${name}`, text)
+  mkdirSync(DIRECTORY)
+  for (const [name, text] of Object.entries(files)) writeFileSync(`${DIRECTORY}/${name}`, text)
   startEtcd()
   await startApiServer()
 }
 
-/** Starts what turns Deployments into Pods and makes Service addresses work. The Node must exist. */
+/** Starts the controller manager, which creates Pods, and kube-proxy, which routes Services. The Node must exist. */
 export function startControllers(node: string): void {
   const common = [`--kubeconfig=${KUBECONFIG}`, '--kube-api-qps=500', '--kube-api-burst=500']
   new Daemon([
@@ -79,18 +79,18 @@ export async function startApiServer(): Promise<void> {
     'etcd-servers': 'http://127.0.0.1:2379',
     'bind-address': '127.0.0.1',
     'advertise-address': '10.244.0.1',
-    'tls-cert-file': `${FOLDER}/api.crt`,
-    'tls-private-key-file': `${FOLDER}/api.key`,
-    'token-auth-file': `${FOLDER}/tokens.csv`,
+    'tls-cert-file': `${DIRECTORY}/api.crt`,
+    'tls-private-key-file': `${DIRECTORY}/api.key`,
+    'token-auth-file': `${DIRECTORY}/tokens.csv`,
     'service-account-issuer': API_SERVER,
-    'service-account-key-file': `${FOLDER}/accounts.key`,
-    'service-account-signing-key-file': `${FOLDER}/accounts.key`,
+    'service-account-key-file': `${DIRECTORY}/accounts.key`,
+    'service-account-signing-key-file': `${DIRECTORY}/accounts.key`,
     'service-cluster-ip-range': '10.96.0.0/16',
     'authorization-mode': 'RBAC',
     'endpoint-reconciler-type': 'none',
     'disable-admission-plugins': 'ServiceAccount',
-    'audit-policy-file': `${FOLDER}/audit.json`,
-    'audit-log-path': `${FOLDER}/audit.log`,
+    'audit-policy-file': `${DIRECTORY}/audit.json`,
+    'audit-log-path': `${DIRECTORY}/audit.log`,
   }
   apiServer = new Daemon(['kube-apiserver', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)])
   const options = {
@@ -98,8 +98,8 @@ export async function startApiServer(): Promise<void> {
     headers: { authorization: `Bearer ${ADMIN_TOKEN}` },
   }
   for (let attempt = 0; attempt < 1000 && apiServer.child.exitCode === null; attempt++) {
-    const answer = await request(`${API_SERVER}/readyz`, options).catch(() => undefined)
-    if ((await answer?.body.text()) === 'ok') return
+    const response = await request(`${API_SERVER}/readyz`, options).catch(() => undefined)
+    if ((await response?.body.text()) === 'ok') return
     await sleep(200)
   }
   throw new Error(`the API server did not start:\n${apiServer.output.slice(-3000)}\n${etcd.output.slice(-1000)}`)
@@ -109,16 +109,16 @@ export function killApiServer(): Promise<void> {
   return apiServer.stop()
 }
 
-/** Takes a snapshot of etcd. The result restores it, and restarts the API server. */
+/** Returns a function that restores the snapshot and restarts the API server. */
 export function backUp(): () => Promise<void> {
   const snapshot = (...args: string[]) =>
     execFileSync('etcdctl', ['snapshot', ...args], { stdio: 'pipe', env: { PATH: process.env.PATH } })
-  snapshot('save', `${FOLDER}/backup`)
+  snapshot('save', `${DIRECTORY}/backup`)
   return async () => {
     await killApiServer()
     await etcd.stop()
-    rmSync(`${FOLDER}/etcd`, { recursive: true })
-    snapshot('restore', `${FOLDER}/backup`, `--data-dir=${FOLDER}/etcd`)
+    rmSync(`${DIRECTORY}/etcd`, { recursive: true })
+    snapshot('restore', `${DIRECTORY}/backup`, `--data-dir=${DIRECTORY}/etcd`)
     startEtcd()
     await startApiServer()
   }
@@ -126,12 +126,12 @@ export function backUp(): () => Promise<void> {
 
 /** Every request of the gateway so far. */
 export function auditEvents(): Resource[] {
-  return readFileSync(`${FOLDER}/audit.log`, 'utf8')
+  return readFileSync(`${DIRECTORY}/audit.log`, 'utf8')
     .split('\n')
     .slice(0, -1)
     .map((line) => JSON.parse(line))
 }
 
 function startEtcd(): void {
-  etcd = new Daemon(['etcd', `--data-dir=${FOLDER}/etcd`, '--logger=zap'], { ETCD_UNSUPPORTED_ARCH: 'arm64' })
+  etcd = new Daemon(['etcd', `--data-dir=${DIRECTORY}/etcd`, '--logger=zap'], { ETCD_UNSUPPORTED_ARCH: 'arm64' })
 }

@@ -14,7 +14,7 @@ const ROUTE = object(GATEWAY_API, 'HTTPRoute', `${INFRA}/steady`, {
   spec: { parentRefs: [{ name: 'same-namespace' }], rules: rulesTo(V1) },
 })
 
-/** What the controller writes, and with which rights. These tests judge the whole run so far. */
+/** Tests the controller's writes and permissions. These tests evaluate the whole run so far. */
 export function testController(): void {
   test('a second controller serves its own class and namespace, with the address of a load balancer', async () => {
     const flags = ['--controller-name=example.com/other', '--service-type=LoadBalancer', '--watch-namespace=ci']
@@ -39,12 +39,12 @@ export function testController(): void {
     expect([internal, foreign]).toEqual([undefined, 'kept'])
   })
 
-  test('the Services of Gateways that are gone are deleted', async () => {
+  test('the controller deletes the Services of deleted Gateways', async () => {
     await create(ROUTE)
     await expect.poll(() => list('Service', OWN_NAMESPACE), { interval: 250 }).toHaveLength(4)
   })
 
-  test('a converged cluster gets no writes, neither from further rounds nor from a new replica', async () => {
+  test('a converged cluster gets no writes from further reconciliations or from a new replica', async () => {
     await expectStatus(ROUTE, { parents: [ACCEPTED] })
     await expectStatus(baseGateway(), { listeners: [{ attachedRoutes: 1 }] })
     const writes = () => auditEvents().filter(({ verb }) => verb !== 'list' && verb !== 'watch')
@@ -57,22 +57,22 @@ export function testController(): void {
     expect(writes().slice(before)).toEqual([])
   })
 
-  test('every right that is granted was used', () => {
+  test('the gateway uses every RBAC permission that its manifests grant', () => {
     const used = auditEvents()
       .filter(({ responseStatus }) => responseStatus.code < 300)
       .flatMap(({ verb, objectRef: { apiGroup = '', resource, subresource, name } }) => {
-        const right = `${verb} ${apiGroup} ${resource}${subresource ? `/${subresource}` : ''}`
-        return [right, `${right} ${name}`]
+        const permission = `${verb} ${apiGroup} ${resource}${subresource ? `/${subresource}` : ''}`
+        return [permission, `${permission} ${name}`]
       })
     const granted = SHIPPED.flatMap(({ rules = [] }) => rules.flatMap(expandRule))
     expect(granted).toContain('delete  services')
-    expect(granted.filter((right) => !used.includes(right))).toEqual([])
+    expect(granted.filter((permission) => !used.includes(permission))).toEqual([])
   })
 
-  test('nothing was refused but Secrets without a Role, and Secrets and ConfigMaps were read only by name', () => {
+  test('RBAC denies only Secrets, and the gateway reads Secrets and ConfigMaps only by name', () => {
     const events = auditEvents()
-    const refused = events.filter(({ responseStatus }) => responseStatus.code === 403)
-    expect(new Set(refused.map(({ objectRef }) => objectRef.resource))).toEqual(new Set(['secrets']))
+    const denied = events.filter(({ responseStatus }) => responseStatus.code === 403)
+    expect(new Set(denied.map(({ objectRef }) => objectRef.resource))).toEqual(new Set(['secrets']))
     expect(events.filter(({ objectRef }) => /secrets|configmaps/.test(objectRef.resource) && !objectRef.name)).toEqual(
       [],
     )
@@ -82,7 +82,7 @@ export function testController(): void {
 
 /** These come last, because Kubernetes' own controllers take long to recover from them. */
 export function testOutages(): void {
-  test('requests are served while the API server is away, and changes apply after its restart', async () => {
+  test('requests are served while the API server is down, and changes apply after its restart', async () => {
     const address = await addressOf(baseGateway())
     const burst = () => Promise.all(Array.from({ length: 40 }, () => outcomeOf({ address })))
     await expect.poll(burst).toEqual(Array(40).fill(V1))
@@ -99,7 +99,7 @@ export function testOutages(): void {
     await expectOutcomes({ '/': V2 })
   })
 
-  test('after a restore from a backup, the routes are those of the backup', async () => {
+  test("after etcd is restored from a backup, the gateway serves the backup's routes", async () => {
     const restore = backUp()
     await patch(ROUTE, { spec: { rules: rulesTo(V3) } })
     await expectOutcomes({ '/': V3 })
@@ -114,5 +114,7 @@ export function testOutages(): void {
 
 function expandRule({ verbs, apiGroups, resources, resourceNames }: Resource): string[] {
   const parts: string[][] = [verbs, apiGroups, resources, ...(resourceNames ? [resourceNames] : [])]
-  return parts.reduce((rights, words) => rights.flatMap((right) => words.map((word) => `${right} ${word}`)))
+  return parts.reduce((permissions, words) =>
+    permissions.flatMap((permission) => words.map((word) => `${permission} ${word}`)),
+  )
 }

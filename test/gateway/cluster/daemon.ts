@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 
-/** A program in the background. It ends with the process namespace of `run.sh` at the latest. */
+/** It ends with the process namespace of `run.sh` at the latest. */
 export class Daemon implements AsyncDisposable {
   readonly child: ChildProcess
   readonly exited: Promise<unknown>

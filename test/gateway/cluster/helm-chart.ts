@@ -14,16 +14,19 @@ export function testHelmChart(): void {
     httpRoute: { ...fleet, httpRoute },
   }
 
-  test.runIf(hasHelm).each(Object.entries(releases))('the API server accepts the release %s', async (_, values) => {
-    const resources = renderChart(values, { release: 'chart' }).filter(({ kind }) => kind !== 'ServiceMonitor')
-    for (const each of resources) expect(await dryRun(each), each.kind).toMatch(/^accepted$|already exists$/)
-  })
+  test.runIf(hasHelm).each(Object.entries(releases))(
+    'the API server accepts the Helm release %s',
+    async (_, values) => {
+      const resources = renderChart(values, { release: 'chart' }).filter(({ kind }) => kind !== 'ServiceMonitor')
+      for (const each of resources) expect(await dryRun(each), each.kind).toMatch(/^accepted$|already exists$/)
+    },
+  )
 
   test.runIf(hasHelm).each([
     [{}, /^accepted$/],
     [{ podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null } }, /^accepted$/],
     [{ securityContext: null }, /violates PodSecurity/],
-  ])('with %j, a restricted namespace answers %s', async (values, outcome) => {
+  ])('with the values %j, pod admission in a restricted namespace gives %s', async (values, outcome) => {
     const { spec } = podOf(renderChart(values))
     const metadata = { name: 'chart', namespace: OWN_NAMESPACE }
     expect(await dryRun({ apiVersion: 'v1', kind: 'Pod', metadata, spec })).toMatch(outcome)

@@ -42,7 +42,7 @@ export async function installCrds(): Promise<void> {
 export async function installMirror(
   origin: TestOrigin,
   config: object = {},
-): Promise<{ mirror: SpawnedMirror; front: Question & { ca: string } }> {
+): Promise<{ mirror: SpawnedMirror; viaGateway: Question & { ca: string } }> {
   const base = render('kubernetes/base')
   const { tls } = parse(base.find(({ kind }) => kind === 'ConfigMap').data['config.yaml']).listen
   const listen = { host: MIRROR_ADDRESS, port: 8443, tls, trustedProxies: ['10.244.0.0/23'] }
@@ -58,10 +58,10 @@ export async function installMirror(
     ...['Gateway', 'BackendTLSPolicy', 'HTTPRoute'].map(shipped),
   )
   const address = await addressOf(shipped('Gateway'))
-  const front = { address, host: MIRROR_HOST, ca: atob((await get(shipped('Secret'))).data['ca.crt']) }
+  const viaGateway = { address, host: MIRROR_HOST, ca: atob((await get(shipped('Secret'))).data['ca.crt']) }
   resolveMirrorTo(address)
-  await expectEverywhere({ ...front, path: DISCOVERY }, 200)
-  return { mirror, front }
+  await expectEverywhere({ ...viaGateway, path: DISCOVERY }, 200)
+  return { mirror, viaGateway }
 }
 
 /** Points a Service in `ci` to a port of the mirror's address. */
@@ -83,17 +83,17 @@ export function resolveMirrorTo(address: string): void {
   writeFileSync('/run/hosts', `127.0.0.1 localhost\n${address} ${MIRROR_HOST}\n`)
 }
 
-/** A question for a Gateway's address, directed to each replica instead. */
-export async function atEachReplica(question: Question): Promise<Question[]> {
-  const { address, host = address, ca } = question
+/** Redirects a request for a Gateway's address to each replica. */
+export async function atEachReplica(request: Question): Promise<Question[]> {
+  const { address, host = address, ca } = request
   const service = (await list('Service', OWN_NAMESPACE)).find(({ spec }) => spec.clusterIP === address)
   const { targetPort } = service.spec.ports.find(({ port }: Resource) => port === (ca ? 443 : 80))
-  return [...replicas.keys()].map((ip) => ({ ...question, host, address: ip, port: targetPort }))
+  return [...replicas.keys()].map((ip) => ({ ...request, host, address: ip, port: targetPort }))
 }
 
 /** Waits until each replica, and then the Gateway's address, gives this outcome. */
-export async function expectEverywhere(question: Question, outcome: unknown): Promise<void> {
-  for (const each of [...(await atEachReplica(question)), question]) {
+export async function expectEverywhere(request: Question, outcome: unknown): Promise<void> {
+  for (const each of [...(await atEachReplica(request)), request]) {
     const message = JSON.stringify({ ...each, ca: undefined })
     await expect.poll(() => outcomeOf({ ...each, connectMs: 200 }), { message }).toBe(outcome)
   }

@@ -10,7 +10,7 @@ import { admin, create, OWN_NAMESPACE, object, patch, pathOf, remove } from './a
 import { authority } from './control-plane.ts'
 import { Daemon } from './daemon.ts'
 
-/* Stands in for scheduler and kubelet. A pod of the gateway runs the real program. Every other pod is an echo server. */
+/** Stands in for the scheduler and the kubelet. Gateway pods run the real program, and other pods an echo server. */
 
 export const NODE = 'node'
 /** The command line of the image. */

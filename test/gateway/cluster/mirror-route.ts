@@ -46,7 +46,7 @@ const CONFIG = {
 let origin: TestOrigin
 let large: { path: string; digest: string }
 let mirror: SpawnedMirror
-let front: Question & { ca: string }
+let viaGateway: Question & { ca: string }
 
 /** The shipped manifests with a real mirror and a real client. Each test builds on the one before. */
 export function testMirrorRoute(): void {
@@ -55,28 +55,28 @@ export function testMirrorRoute(): void {
     await origin?.[Symbol.asyncDispose]()
   })
 
-  test('terraform init works with a generated certificate, whose authority both replicas share', async () => {
+  test('terraform init works with a generated certificate, whose CA both replicas share', async () => {
     origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await origin.publish({ provider: 'acme/large', version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 80e6 })
-    ;({ mirror, front } = await installMirror(origin, CONFIG))
+    ;({ mirror, viaGateway } = await installMirror(origin, CONFIG))
     large = await findLargeArchive()
     await expectInit()
     await expectInit(hostConfig(HOST, { 'providers.v1': `${BASE}v1/providers/${HOST}/` }))
   })
 
-  test('only the public paths reach the mirror', () => expectOnlyPublicPaths(front))
+  test('the gateway forwards only the public paths to the mirror', () => expectOnlyPublicPaths(viaGateway))
 
-  test('terraform init works with a token in the path, which opens no further paths', async () => {
+  test('terraform init works with a token in the path, which exposes no further paths', async () => {
     await expectInit(hostConfig(HOST, { 'providers.v1': `${BASE}t/${TOKEN}/v1/providers/${HOST}/` }))
     for (const path of [`/t/${TOKEN}/metrics`, '/t/unknown/metrics', '/t/unknown/']) {
-      expect((await ask({ ...front, path })).status, path).toBeGreaterThanOrEqual(400)
+      expect((await ask({ ...viaGateway, path })).status, path).toBeGreaterThanOrEqual(400)
     }
   })
 
-  test("the mirror logs the client's address, whatever the client claims", async () => {
+  test("the mirror logs the client's real address, and ignores forged forwarding headers", async () => {
     const headers = { 'x-forwarded-for': '192.0.2.1', forwarded: 'for=192.0.2.1' }
-    await ask({ ...front, path: DISCOVERY, headers, localAddress: '10.244.9.9' })
+    await ask({ ...viaGateway, path: DISCOVERY, headers, localAddress: '10.244.9.9' })
     await expect.poll(() => mirror.logLines.map(({ client }) => client)).toContain('10.244.9.9')
     expect(mirror.logText).not.toContain('192.0.2.1')
   })
@@ -93,32 +93,32 @@ export function testMirrorRoute(): void {
       await expectStatus(shipped('BackendTLSPolicy'), {
         parents: [{ ancestorRef: { name: 'terramirror' }, ...conditions }],
       })
-      await expectEverywhere({ ...front, path: DISCOVERY }, status)
+      await expectEverywhere({ ...viaGateway, path: DISCOVERY }, status)
     }
   })
 
-  test('terraform init works with a Secret as soon as a Role names it', async () => {
+  test('terraform init works with a TLS Secret as soon as a Role lets the gateway read it', async () => {
     const secret = await tlsSecret('ci/mirror-tls', [MIRROR_HOST])
     await create(secret)
     await patch(shipped('Gateway'), { spec: { listeners: [SECRET_LISTENER] } })
     await expectStatus(shipped('Gateway'), { listeners: [{ ResolvedRefs: 'False/InvalidCertificateRef' }] })
     expect(JSON.stringify((await get(shipped('Gateway'))).status)).toContain('a Role with list and watch')
     await create(...roleFor(secret))
-    front = { ...front, ca: authority.caPem }
-    await expectEverywhere({ ...front, path: DISCOVERY }, 200)
+    viaGateway = { ...viaGateway, ca: authority.caPem }
+    await expectEverywhere({ ...viaGateway, path: DISCOVERY }, 200)
     await expectInit()
   })
 
   test('a download survives a new certificate and the removal of its route and its listener', async () => {
-    const question = { ...front, path: large.path }
-    const download = await open(question)
+    const request = { ...viaGateway, path: large.path }
+    const download = await open(request)
     const renewed = await tlsSecret('ci/mirror-tls', [MIRROR_HOST])
     await patch(renewed, renewed)
-    const pods = await atEachReplica(front)
+    const pods = await atEachReplica(viaGateway)
     const { serialNumber } = new X509Certificate(renewed.stringData['tls.crt'])
     for (const pod of pods) await expect.poll(() => servedSerialNumber(pod)).toBe(serialNumber)
     await remove(shipped('HTTPRoute'))
-    await expectEverywhere({ ...front, path: DISCOVERY }, 404)
+    await expectEverywhere({ ...viaGateway, path: DISCOVERY }, 404)
     await patch(shipped('Gateway'), { spec: { listeners: [{ ...SECRET_LISTENER, port: 444 }] } })
     for (const pod of pods) await expect.poll(() => ask(pod).catch(({ code }) => code)).toBe('ECONNREFUSED')
     expect(await digestOf(download)).toBe(large.digest)
@@ -126,12 +126,12 @@ export function testMirrorRoute(): void {
     await create(shipped('HTTPRoute'))
     await patch(shipped('Gateway'), { spec: { listeners: [SECRET_LISTENER] } })
     await expectStatus(shipped('Gateway'), { Programmed: true })
-    await expectEverywhere({ ...front, path: DISCOVERY }, 200)
+    await expectEverywhere({ ...viaGateway, path: DISCOVERY }, 200)
   })
 
-  test('a replica that is told to stop finishes its download', async () => {
-    const question = { ...front, path: large.path }
-    const [pod] = (await atEachReplica(question)) as [Question]
+  test('a gateway replica finishes a running download after SIGTERM', async () => {
+    const request = { ...viaGateway, path: large.path }
+    const [pod] = (await atEachReplica(request)) as [Question]
     const replica = replicas.get(pod.address) as Daemon
     const download = await open(pod)
     const stopped = replica.stop('SIGTERM')
@@ -146,13 +146,13 @@ export function testMirrorRoute(): void {
     const [victim] = replicas.values()
     await victim?.stop()
     // Until kube-proxy has dropped the pod, it sends every other connection there.
-    const burst = () => Promise.all(Array.from({ length: 40 }, () => outcomeOf({ ...front, path: DISCOVERY })))
+    const burst = () => Promise.all(Array.from({ length: 40 }, () => outcomeOf({ ...viaGateway, path: DISCOVERY })))
     await expect.poll(burst, { interval: 300 }).toEqual(Array(40).fill(200))
     await expectInit()
     await expect.poll(() => replicas.size).toBe(2)
   })
 
-  test('the same route and policy work behind Traefik', async () => {
+  test('the shipped HTTPRoute and BackendTLSPolicy also work with Traefik', async () => {
     const address = '10.244.3.1'
     const spec = { controllerName: 'traefik.io/gateway-controller' }
     await create(object(GATEWAY_API, 'GatewayClass', '/traefik', { spec }), ...['GRPCRoute', 'TLSRoute'].map(emptyCrd))
@@ -164,24 +164,26 @@ export function testMirrorRoute(): void {
       '--global.checknewversion=false',
     ]
     await using traefik = new Daemon(['traefik', ...flags], { KUBECONFIG })
-    await expect.poll(() => outcomeOf({ ...front, address, path: DISCOVERY }).catch(() => traefik.output)).toBe(200)
+    await expect
+      .poll(() => outcomeOf({ ...viaGateway, address, path: DISCOVERY }).catch(() => traefik.output))
+      .toBe(200)
     resolveMirrorTo(address)
     await expectInit()
-    await expectOnlyPublicPaths({ ...front, address })
+    await expectOnlyPublicPaths({ ...viaGateway, address })
     await expectStatus(shipped('HTTPRoute'), { parents: [{ ...spec, Accepted: true }] })
   })
 }
 
 async function expectInit(cliConfig = networkMirrorConfig(`${BASE}providers/`)): Promise<void> {
-  await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig, caPem: front.ca })
+  await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig, caPem: viaGateway.ca })
   const run = await terraform.run(['init'])
   expect(run.code, run.output).toBe(0)
   expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   expect(hashesIn(await terraform.lockFile())).not.toEqual([])
 }
 
-async function expectOnlyPublicPaths(question: Question): Promise<void> {
-  const browse = (path: string) => ask({ ...question, path, headers: { accept: 'text/html' } })
+async function expectOnlyPublicPaths(request: Question): Promise<void> {
+  const browse = (path: string) => ask({ ...request, path, headers: { accept: 'text/html' } })
   const originDiscovery = `/registry.terraform.io${DISCOVERY}`
   for (const path of [
     DISCOVERY,
@@ -205,14 +207,14 @@ async function expectOnlyPublicPaths(question: Question): Promise<void> {
 
 /** An archive that is larger than all socket buffers, so its download runs until the test reads it. */
 async function findLargeArchive(): Promise<typeof large> {
-  const { body } = await ask({ ...front, path: `/providers/${HOST}/acme/large/1.0.0.json` })
+  const { body } = await ask({ ...viaGateway, path: `/providers/${HOST}/acme/large/1.0.0.json` })
   const digest = JSON.parse(body).archives.linux_amd64.hashes[0].replace('zh:', '')
   return { path: mirror.archivePath('acme/large', '1.0.0', 'linux_amd64'), digest }
 }
 
-async function servedSerialNumber(question: Question): Promise<string> {
-  const answer = await open(question)
-  return (answer.resume().socket as TLSSocket).getPeerCertificate().serialNumber
+async function servedSerialNumber(request: Question): Promise<string> {
+  const response = await open(request)
+  return (response.resume().socket as TLSSocket).getPeerCertificate().serialNumber
 }
 
 /** Traefik waits until it can list every kind of route. */

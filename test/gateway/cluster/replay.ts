@@ -35,7 +35,7 @@ export async function applySuiteBase(): Promise<void> {
 export function replay(name: string, file: string, check: (manifests: Manifests) => Promise<void>): void {
   test(name, async () => {
     const all = readManifests(`suite/tests/${file}`)
-    const ofKind = (wanted: string) => all.filter(({ kind }) => kind === wanted)
+    const ofKind = (expected: string) => all.filter(({ kind }) => kind === expected)
     await using _ = await create(...ofKind('Secret').flatMap(roleFor), ...all)
     await check({ all, gateways: ofKind('Gateway'), routes: ofKind('HTTPRoute') })
   })

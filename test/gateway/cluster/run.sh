@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs Vitest with a real Kubernetes control plane, in new network, mount and process namespaces. Nothing in there can reach
-# another network, and every process, file and firewall rule of the cluster disappears with the run.
+# Runs Vitest with a real Kubernetes control plane, in new network, mount and process namespaces. They are offline, and
+# every process, file and firewall rule of the cluster disappears with the run.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 

@@ -19,24 +19,24 @@ beforeEach(({ onTestFailed }) => {
 })
 
 describe('setup', () => {
-  test('the gateway starts without the CRDs, and says what is missing', async () => {
+  test('the gateway starts without the CRDs, and logs which are missing', async () => {
     await installGateway()
     for (const replica of replicas.values())
       await expect.poll(() => replica.output).toMatch(/httproutes.*waiting for CRDs/)
   })
 
-  test('it accepts its class once the CRDs are installed', async () => {
+  test('the gateway accepts its GatewayClass once the CRDs are installed', async () => {
     await installCrds()
     await expectStatus(shipped('GatewayClass'), { Accepted: true, SupportedVersion: true })
   })
 
-  test("it programs the Gateways of the conformance suite's base", applySuiteBase)
+  test("the gateway programs the Gateways in the conformance suite's base manifests", applySuiteBase)
 })
 
-describe('Core statuses', replayStatusTests)
-describe('Core requests', replayRequestTests)
-describe('Extended', replayExtendedTests)
+describe('Gateway API Core conformance: statuses', replayStatusTests)
+describe('Gateway API Core conformance: requests', replayRequestTests)
+describe('Gateway API Extended conformance', replayExtendedTests)
 describe('the Helm chart', testHelmChart)
 describe('the route to the mirror', testMirrorRoute)
 describe('the controller', testController)
-describe('outages', testOutages)
+describe('Kubernetes API outages', testOutages)

@@ -27,7 +27,7 @@ const run = (args: readonly string[], env: Record<string, string | undefined> = 
 const DONE = { code: 0, stdout: '{"items":[\n],"next":null}\n', stderr: '' }
 const isRoot = process.geteuid?.() === 0
 
-describe('the token', () => {
+describe('the admin token', () => {
   const reach = () => ['--server', api.url, '--ca-file', api.caFile]
 
   test.each([
@@ -36,65 +36,65 @@ describe('the token', () => {
     ['the variable', () => [], { TERRAMIRROR_ADMIN_TOKEN: TOKEN }],
     ['--token rather than the variable', () => ['--token', TOKEN], { TERRAMIRROR_ADMIN_TOKEN: 'wrong' }],
     ['the configuration', () => ['--set', `admin.token=${TOKEN}`], {}],
-  ])('is taken from %s', async (_name, args, env) => {
+  ])('the admin token is read from %s', async (_name, args, env) => {
     expect(await run([...reach(), ...args()], env)).toEqual(DONE)
   })
 
-  test('is taken from stateDir of the configuration, whatever else in it cannot be resolved here', async () => {
-    await using folder = await makeTempFolder()
-    await writeFile(join(folder.path, 'admin-token'), `${TOKEN}\n`)
-    const config = join(folder.path, 'config.yaml')
+  test('the admin token is read from stateDir even if other settings cannot be resolved', async () => {
+    await using tempDir = await makeTempFolder()
+    await writeFile(join(tempDir.path, 'admin-token'), `${TOKEN}\n`)
+    const config = join(tempDir.path, 'config.yaml')
     await writeFile(config, `stateDir: .\norigins: { a.example: { token: "\${env:NOT_SET_HERE}" } }\n`)
     expect(await run([...reach(), '--config', config])).toEqual(DONE)
   })
 
   test.each([
-    ['a wrong one', ['--token', 'guess'], 'does not accept the token; it came from --token', 1],
-    ['none', ['--set', 'stateDir=/nonexistent'], '/nonexistent/admin-token does not exist', 1],
+    ['a wrong token', ['--token', 'guess'], 'does not accept the token; it came from --token', 1],
+    ['a missing token', ['--set', 'stateDir=/nonexistent'], '/nonexistent/admin-token does not exist', 1],
     [
       'an unreadable file',
       ['--token-file', '/nonexistent/token'],
       '--token-file /nonexistent/token cannot be read (ENOENT)',
       1,
     ],
-    ['one with a line break', ['--token', 'a\nb'], '--token: expected a token', 2],
-  ])('%s is told with where it was looked for, and without the token', async (_name, args, reason, code) => {
+    ['a token with a line break', ['--token', 'a\nb'], '--token: expected a token', 2],
+  ])("the error for %s names the token's source, but not the token", async (_name, args, reason, code) => {
     const { stderr, ...rest } = await run([...reach(), ...args])
     expect(rest).toEqual({ code, stdout: '' })
     expect(stderr).toContain(reason)
     expect(stderr).not.toMatch(/guess|a\nb/)
   })
 
-  test.skipIf(isRoot)('a file that may not be read is told as such', async () => {
-    await using folder = await makeTempFolder()
-    const file = join(folder.path, 'admin-token')
+  test.skipIf(isRoot)('an unreadable token file is reported as a permission error', async () => {
+    await using tempDir = await makeTempFolder()
+    const file = join(tempDir.path, 'admin-token')
     await writeFile(file, TOKEN)
     await chmod(file, 0)
     expect((await run([...reach(), '--token-file', file])).stderr).toContain('cannot be read (EACCES)')
-    expect((await run([...reach(), '--set', `stateDir=${folder.path}`])).stderr).toContain('permission denied for')
+    expect((await run([...reach(), '--set', `stateDir=${tempDir.path}`])).stderr).toContain('permission denied for')
   })
 
-  test('of this machine goes to no other machine', async () => {
-    await using folder = await makeTempFolder()
-    await writeFile(join(folder.path, 'admin-token'), TOKEN)
-    const args = ['--server', 'https://mirror.invalid/', '--set', `stateDir=${folder.path}`, '--set', 'admin.token=x']
+  test("the local mirror's admin token is never sent to a remote server", async () => {
+    await using tempDir = await makeTempFolder()
+    await writeFile(join(tempDir.path, 'admin-token'), TOKEN)
+    const args = ['--server', 'https://mirror.invalid/', '--set', `stateDir=${tempDir.path}`, '--set', 'admin.token=x']
     const { code, stderr } = await run(args)
     expect(code).toBe(1)
     expect(stderr).toContain('no token for https://mirror.invalid/: set TERRAMIRROR_ADMIN_TOKEN, or give --token-file')
   })
 })
 
-describe('the certificate', () => {
+describe("the admin API's certificate", () => {
   const open = () => ['--server', api.url, '--token-file', api.tokenFile]
 
-  test('of the authority in stateDir is trusted by itself', async () => {
-    await using folder = await makeTempFolder()
-    await mkdir(join(folder.path, 'tls'))
-    await copyFile(api.caFile, join(folder.path, 'tls', 'ca.pem'))
-    expect(await run([...open(), '--set', `stateDir=${folder.path}`])).toEqual(DONE)
+  test('a certificate from the CA in stateDir is trusted automatically', async () => {
+    await using tempDir = await makeTempFolder()
+    await mkdir(join(tempDir.path, 'tls'))
+    await copyFile(api.caFile, join(tempDir.path, 'tls', 'ca.pem'))
+    expect(await run([...open(), '--set', `stateDir=${tempDir.path}`])).toEqual(DONE)
   })
 
-  test('of nobody that is trusted is refused, with what to do', async () => {
+  test('an untrusted certificate is rejected with advice to pass --ca-file', async () => {
     const { code, stderr } = await run(open())
     expect(code).toBe(1)
     expect(stderr).toMatch(
@@ -103,7 +103,7 @@ describe('the certificate', () => {
     expect(stderr).toContain('--ca-file FILE')
   })
 
-  test('for other names, or out of its time, is refused with its names or the clock', async () => {
+  test('a certificate for another name, or an expired one, is rejected with the reason', async () => {
     await using other = await AdminStandIn.start({ names: ['mirror.example'] })
     expect((await run(other.options)).stderr).toContain('is for other names: Host: localhost. is not in')
     const DAY = 86_400_000
@@ -112,15 +112,15 @@ describe('the certificate', () => {
     expect((await run(old.options)).stderr).toContain('is not valid now (CERT_HAS_EXPIRED)')
   })
 
-  test('that the configuration names is known again, whatever its names', async () => {
-    await using folder = await makeTempFolder()
-    await using other = await AdminStandIn.start({ names: ['mirror.example'], keepIn: folder.path })
+  test('the certificate in the configured certFile is trusted whatever its names', async () => {
+    await using tempDir = await makeTempFolder()
+    await using other = await AdminStandIn.start({ names: ['mirror.example'], keepIn: tempDir.path })
     other.answer('GET origins', OriginList, { items: [], next: null })
     const { port } = new URL(other.url)
-    const tls = `{certFile: ${folder.path}/cert.pem, keyFile: ${folder.path}/key.pem}`
+    const tls = `{certFile: ${tempDir.path}/cert.pem, keyFile: ${tempDir.path}/key.pem}`
     const set = ['--set', `listen.tls=${tls}`, '--set', `admin.listen.port=${port}`]
     expect(await run([...set, '--token-file', other.tokenFile])).toEqual(DONE)
-    // Another server on that port is not taken for it.
+    // Another server with another certificate is not trusted.
     const stranger = new URL(api.url).port
     const { stderr } = await run([
       '--set',
@@ -136,14 +136,14 @@ describe('the certificate', () => {
   test.each([
     ['/nonexistent.pem', 'cannot read the CA file /nonexistent.pem (ENOENT)'],
     ['/dev/null', 'the CA file /dev/null contains no certificate in PEM or DER format'],
-  ])('--ca-file %s is wrong use', async (file, reason) => {
+  ])('--ca-file %s is a usage error', async (file, reason) => {
     const { code, stderr } = await run([...open(), '--ca-file', file])
     expect([code, stderr]).toEqual([2, `--ca-file: ${reason}`])
   })
 })
 
-describe('the connection', () => {
-  test('uses HTTPS_PROXY and a DER file in TERRAMIRROR_CA_FILE, or goes directly if the proxy refuses', async () => {
+describe('the connection to the admin API', () => {
+  test('uses HTTPS_PROXY and a DER CA file, and falls back to a direct connection if the proxy denies it', async () => {
     await using other = await AdminStandIn.start({ names: ['mirror.invalid'] })
     other.answer('GET origins', OriginList, { items: [], next: null })
     await using proxy = await startProxy(Number(new URL(other.url).port))
@@ -159,9 +159,9 @@ describe('the connection', () => {
     expect((await run(args, env)).stderr).toMatch(/connecting directly.*cannot be resolved/s)
   })
 
-  test('goes over a Unix socket', async () => {
-    await using folder = await makeTempFolder()
-    const socket = join(folder.path, 'admin.sock')
+  test('works over a Unix socket', async () => {
+    await using tempDir = await makeTempFolder()
+    const socket = join(tempDir.path, 'admin.sock')
     await using other = await AdminStandIn.start({ socket })
     other.answer('GET origins', OriginList, { items: [], next: null })
     expect(await run(['--server', `unix:${socket}`, '--token', TOKEN])).toEqual(DONE)
@@ -173,13 +173,13 @@ describe('the connection', () => {
     ['https://localhost:1/', 'nothing listens at https://localhost:1/; is the mirror running?'],
     ['unix:/nonexistent.sock', 'there is no socket at unix:/nonexistent.sock; is the mirror running?'],
     ['https://mirror.invalid/', 'the name in https://mirror.invalid/ cannot be resolved'],
-  ])('to %s fails with what is wrong', async (server, reason) => {
+  ])('a failed connection to %s is reported with its cause', async (server, reason) => {
     const { code, stdout, stderr } = await run(['--server', server, '--token', TOKEN])
     expect([code, stdout]).toEqual([1, ''])
     expect(stderr).toContain(reason)
   })
 
-  test('to something that speaks another protocol says so', async () => {
+  test('a server that speaks the wrong protocol, or is not an admin API, is reported as such', async () => {
     await using plain = await listen(createServer((_request, response) => response.end('<html>')))
     const tls = await run(['--server', `https://localhost:${plain.port}/`, '--token', TOKEN])
     expect(tls.stderr).toContain('responds, but not with TLS')
@@ -189,15 +189,15 @@ describe('the connection', () => {
     expect(html.stderr).toContain('is not the admin API of a mirror: it returned status 200')
   })
 
-  test('that is closed without an answer says so', async () => {
+  test("a connection that closes without a response is reported with the server's URL", async () => {
     await using broken = await listen(createServer((request) => request.socket.destroy()))
     const { code, stderr } = await run(['--server', `http://localhost:${broken.port}/`, '--token', TOKEN])
     expect([code, stderr]).toEqual([1, expect.stringContaining(`http://localhost:${broken.port}/`)])
   })
 
-  test('to a socket whose mirror stops during the request does not blame the protocol', async () => {
-    await using folder = await makeTempFolder()
-    const socket = join(folder.path, 'admin.sock')
+  test('a Unix socket that closes mid-request is reported as closed, not as a protocol mismatch', async () => {
+    await using tempDir = await makeTempFolder()
+    const socket = join(tempDir.path, 'admin.sock')
     await using broken = createServer((request) => request.socket.destroy()).listen(socket)
     await once(broken, 'listening')
     const { stderr } = await run(['--server', `unix:${socket}`, '--token', TOKEN])
@@ -209,14 +209,14 @@ describe('a reverse proxy', () => {
   test.each([
     [413, 'rejected the request as too large (status 413); raise its size limit'],
     [504, 'got no response from the mirror (status 504)'],
-  ])('is named as the cause of its status %i', async (status, reason) => {
+  ])('status %i is attributed to a reverse proxy', async (status, reason) => {
     await using proxy = await listen(createServer((_request, response) => response.writeHead(status).end('<html>')))
     expect((await run(['--server', `http://localhost:${proxy.port}/`, '--token', TOKEN])).stderr).toContain(reason)
   })
 
-  test('is suspected if the connection is closed during an upload', async () => {
-    await using folder = await makeTempFolder()
-    const file = join(folder.path, 'export.tar')
+  test("a connection that closes during an upload gets a hint about the proxy's size limit", async () => {
+    await using tempDir = await makeTempFolder()
+    const file = join(tempDir.path, 'export.tar')
     await writeFile(file, Buffer.alloc(1_000_000))
     await using proxy = await listen(
       createServer((request) => request.resume().on('end', () => request.socket.destroy())),
@@ -233,8 +233,8 @@ describe('a reverse proxy', () => {
   })
 })
 
-describe('an answer', () => {
-  test('of the public listener is told from one of the admin API', async () => {
+describe('unexpected admin API responses', () => {
+  test('a command explains that it reached the public listener instead of the admin API', async () => {
     api.route('GET origins', () => ({
       status: 404,
       body: { ...Object(problem('ROUTE_NOT_FOUND', 'x')), base_url: 'x' },
@@ -246,14 +246,14 @@ describe('an answer', () => {
     ])
   })
 
-  test('of an older admin API that lacks a route says so', async () => {
+  test('a command reports that an older mirror does not support the request yet', async () => {
     const body = { ...Object(problem('ROUTE_NOT_FOUND', 'x')), base_url: '/admin/api/v1/' }
     api.route('GET origins', () => ({ status: 404, body }))
     const { code, stderr } = await run(api.options)
     expect([code, stderr]).toEqual([1, expect.stringContaining('does not support this yet; use the same version')])
   })
 
-  test('of another version names both', async () => {
+  test("a response that does not match the schema is reported with the mirror's and the command's versions", async () => {
     api.route('GET origins', () => ({ body: { items: [{ host: 7 }], next: null } }))
     api.route('GET openapi.json', () => ({ body: { openapi: '3.1.0', info: { version: '9.9.9', title: 'x' } } }))
     const { code, stderr } = await run(api.options)
@@ -263,7 +263,7 @@ describe('an answer', () => {
     )
   })
 
-  test('that refuses is told with its code and request, and harmless for a terminal', async () => {
+  test('an error response is reported with its code, request ID and details', async () => {
     api.route('GET origins', () => ({ status: 503, body: problem('SHUTTING_DOWN', 'the mirror \u001b[2Jstops') }))
     const { code, stderr } = await run(api.options)
     expect([code, stderr]).toEqual([1, expect.stringContaining('stops (SHUTTING_DOWN, request req-1)')])

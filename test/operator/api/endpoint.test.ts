@@ -14,7 +14,7 @@ describe('--server', () => {
     ['unix:/run/admin.sock', { socketPath: '/run/admin.sock' }, '/', true],
     ['unix:///run/admin.sock', { socketPath: '/run/admin.sock' }, '/', true],
     ['unix:admin.sock', { socketPath: 'admin.sock' }, '/', true],
-  ])('%s', (text, target, basePath, isOurs) => {
+  ])('--server %s is parsed into a target and a base path', (text, target, basePath, isOurs) => {
     expect(parseEndpoint(text)).toMatchObject({ target, basePath, isOurs, isConfigured: false })
   })
 
@@ -26,7 +26,7 @@ describe('--server', () => {
     ['http://mirror.example.com/', 'the token would be sent unencrypted'],
     ['http://127.0.0.1.example.com/', 'the token would be sent unencrypted'],
     ['unix:', 'the path of a socket'],
-  ])('%s is wrong use', (text, reason) => {
+  ])('--server %s is a usage error', (text, reason) => {
     expect(() => parseEndpoint(text)).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),
     )
@@ -34,7 +34,7 @@ describe('--server', () => {
   })
 })
 
-describe('without --server, the configuration tells where the admin API is', () => {
+describe('the admin endpoint from the configuration', () => {
   test.each([
     [[], 'https://localhost:8444/', { host: '127.0.0.1', port: 8444 }],
     [['admin.listen.port=9444'], 'https://localhost:9444/', { host: '127.0.0.1', port: 9444 }],
@@ -43,7 +43,7 @@ describe('without --server, the configuration tells where the admin API is', () 
     [['admin.listen.host=10.0.0.5'], 'https://10.0.0.5:8444/', { host: '10.0.0.5', port: 8444 }],
     [['listen.tls=off'], 'http://localhost:8444/', { host: '127.0.0.1', port: 8444 }],
     [['admin.listen={socket: /run/a.sock}'], 'unix:/run/a.sock', { socketPath: '/run/a.sock' }],
-  ])('%j: %s', async (set, name, target) => {
+  ])('with the settings %j, the admin API is at %s', async (set, name, target) => {
     const config = await loadConfig({ set, cwd: '/', env: {} })
     expect(configuredEndpoint(config)).toMatchObject({ name, target, isOurs: true, isConfigured: true })
   })
@@ -51,7 +51,7 @@ describe('without --server, the configuration tells where the admin API is', () 
   test.each([
     ['admin=off', 'no admin API (admin: off)'],
     ['admin.listen.port=0', 'any free port'],
-  ])('%s: says why it is not known', async (set, reason) => {
+  ])("with %s, the error explains why the admin API's address is unknown", async (set, reason) => {
     const config = await loadConfig({ set: [set], cwd: '/', env: {} })
     expect(() => configuredEndpoint(config)).toThrow(reason)
   })

@@ -10,7 +10,7 @@ async function read(...chunks: (string | Buffer)[]): Promise<unknown[]> {
   return events
 }
 
-describe('a stream of server-sent events', () => {
+describe('readServerSentEvents', () => {
   test.each([
     ['event: job\ndata: {"a":1}\n\n', [{ event: 'job', data: '{"a":1}' }]],
     [
@@ -27,24 +27,24 @@ describe('a stream of server-sent events', () => {
     ['data\n\n', [{ event: 'message', data: '' }]],
     ['event: job\n\ndata: x\n\n', [{ event: 'message', data: 'x' }]],
     ['data: unfinished\n', []],
-  ])('%j', async (text, events) => {
+  ])('parses the event stream %j', async (text, events) => {
     expect(await read(text)).toEqual(events)
   })
 
-  test('reads the same however it is cut into pieces', async () => {
+  test('yields the same events however the stream is split into chunks', async () => {
     const bytes = Buffer.from('event: job\r\ndata: größer ✓\r\n\r\n: c\n\nevent: item\ndata: a\ndata: b\n\n')
     const whole = await read(bytes)
     expect(whole).toHaveLength(2)
     await fc.assert(
       fc.asyncProperty(fc.array(fc.nat(bytes.length)), async (cuts) => {
-        const places = [0, ...cuts.sort((a, b) => a - b), bytes.length]
-        const pieces = places.slice(1).map((end, index) => bytes.subarray(places[index], end))
-        expect(await read(...pieces.filter(({ length }) => length > 0))).toEqual(whole)
+        const offsets = [0, ...cuts.sort((a, b) => a - b), bytes.length]
+        const chunks = offsets.slice(1).map((end, index) => bytes.subarray(offsets[index], end))
+        expect(await read(...chunks.filter(({ length }) => length > 0))).toEqual(whole)
       }),
     )
   })
 
-  test('a message without an end is given up', async () => {
+  test('throws if an event exceeds the size limit', async () => {
     const endless = Array.from({ length: 50 }, () => Buffer.alloc(100_000, 'x'))
     await expect(read('data: ', ...endless)).rejects.toThrow('too long')
   })

@@ -33,13 +33,13 @@ async function complete(...words: string[]): Promise<string[]> {
   return stdout.split('\n').filter((line) => line !== '')
 }
 
-test('commands and their options are completed', async () => {
+test('shell completion offers commands and their options', async () => {
   expect(await complete('pur')).toEqual(['purge'])
   expect(await complete('')).toEqual(expect.arrayContaining(['serve', 'warm', 'completion']))
   expect(await complete('purge', '--fo')).toEqual(['--forget'])
 })
 
-test('cached items are completed, word by word, with and without their host', async () => {
+test('shell completion offers cached addresses, versions and platforms, with or without the host', async () => {
   const words = ['show', ...api.options]
   expect(await complete(...words, '')).toEqual([
     'registry.terraform.io/hashicorp/aws',
@@ -50,18 +50,18 @@ test('cached items are completed, word by word, with and without their host', as
   expect(await complete(...words, 'hashicorp/aws', '5.100.0', '')).toEqual(['linux_amd64', 'darwin_arm64'])
 })
 
-test('where nothing else fits, file names are offered', async () => {
+test('shell completion falls back to file names', async () => {
   const env = { ...PROCESS_ENV, PATH: `${api.folder}:${process.env.PATH}` }
   const script = 'source <(terramirror completion bash); complete -p terramirror; terramirror complete -- warm ../x'
   const { stdout } = await run('bash', ['--norc', '-c', script], { env })
   expect(stdout).toBe('complete -o default -F __terramirror_complete terramirror\n:0\n')
 })
 
-test('without a mirror there are no items, and no message', async () => {
+test('shell completion offers no items if the mirror is unreachable', async () => {
   expect(await complete('show', '--server', 'unix:/nonexistent/socket', 'ha')).toEqual([])
 })
 
-test.each(['zsh', 'fish'])('there is a script for %s', async (shell) => {
+test.each(['zsh', 'fish'])('"terramirror completion" prints a script for %s', async (shell) => {
   const { stdout } = await run(join(api.folder, 'terramirror'), ['completion', shell], { env: PROCESS_ENV })
   expect(stdout).toContain('terramirror complete -- ')
 })

@@ -13,16 +13,16 @@ const AUTH = `auth:\n  tokens:\n    ci: { sha256: ${'9f2c'.repeat(16)} }\n`
 
 /** Runs a command in a directory with these files. */
 async function runIn(files: Readonly<Record<string, string>>, ...args: string[]) {
-  await using folder = await makeTempFolder()
-  for (const [name, text] of Object.entries(files)) await writeFile(join(folder.path, name), text)
-  vi.spyOn(process, 'cwd').mockReturnValue(folder.path)
+  await using tempDir = await makeTempFolder()
+  for (const [name, text] of Object.entries(files)) await writeFile(join(tempDir.path, name), text)
+  vi.spyOn(process, 'cwd').mockReturnValue(tempDir.path)
   return await runCommand(args, { SECRET: 'planted'.repeat(8) })
 }
 
 describe('terramirror config', () => {
   test('prints settings that load as the same configuration', async () => {
-    await using folder = await makeTempFolder()
-    const file = join(folder.path, 'config.yaml')
+    await using tempDir = await makeTempFolder()
+    const file = join(tempDir.path, 'config.yaml')
     const yaml = `
       archives: { maxSize: 20GiB, minFree: 1500MB }
       upstream: { proxy: "http://proxy.example:3128" }
@@ -35,7 +35,7 @@ describe('terramirror config', () => {
       policy: { versions: { hashicorp/aws: ">= 5.0, != 5.90.0" }, signers: { "hashicorp/*": [34365D9472D7468F] } }
       policies: { team: { providers: { include: [hashicorp/*] }, minimumAge: 36h, minimumAgeFor: { "hashicorp/aws 5.90.1": 0s, "acme/*": 1d } } }`
     await writeFile(file, yaml)
-    const load = () => loadConfig({ file, set: [], cwd: folder.path, env: {} })
+    const load = () => loadConfig({ file, set: [], cwd: tempDir.path, env: {} })
     const before = await load()
     const { stdout } = await runCommand(['config', '--config', file])
     for (const line of ['maxSize: 20GiB', 'connectTimeout: 5s']) expect(stdout).toContain(line)
@@ -50,7 +50,7 @@ describe('terramirror config', () => {
     expect((await runCommand(['config', '--config', file])).stdout).toBe(await readFile(file, 'utf8'))
   })
 
-  test.each(['--json', '--set=mode=online'])('shows no secret with %s', async (flag) => {
+  test.each(['--json', '--set=mode=online'])('redacts all secrets with %s', async (flag) => {
     const secret = `\${env:SECRET}`
     const yaml = JSON.stringify({
       origins: { 'a.example': { token: secret } },
@@ -69,7 +69,7 @@ describe('terramirror config', () => {
     ['other keys', 'version: 0.1\nplugins: []\n'],
     ['a list', '- auth\n- listen\n'],
     ['a template', '{{ range .x }}\ntitle: {{ . }}\n{{ end }}\n'],
-  ])("ignores another program's config.yml with %s, and says so only where it validates", async (_, text) => {
+  ])("ignores another program's config.yml with %s, and warns only when validating", async (_, text) => {
     const files = { 'config.yml': text }
     const warning = expect.stringContaining('config.yml is ignored')
     expect(await runIn(files, 'config', '--quiet')).toEqual({ code: 0, stdout: '', stderr: warning })
@@ -81,20 +81,20 @@ describe('terramirror config', () => {
     ['a short typo', 'mode: sealed\nlisen: {}\n'],
     ['a syntax error', `${AUTH}origins: [\n`],
     ['UTF-16', [...AUTH].join('\0')],
-  ])('does not take its own config.yml with %s for that of another program', async (_, text) => {
+  ])("rejects a Terramirror config.yml with %s instead of ignoring it as another program's", async (_, text) => {
     expect(await runIn({ 'config.yml': text }, 'config')).toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/^config.yml/),
     })
   })
 
-  test('a config.yml with a few of our keys stops a server, but no command that can use the defaults', async () => {
+  test('an invalid config.yml with a few known settings fails validation, but not client-config', async () => {
     const files = { 'config.yml': 'version: 0.1\nlog: { level: loud }\nstorage: {}\nhttp: {}\nauth: { htpasswd: x }\n' }
     expect(await runIn(files, 'config')).toMatchObject({ code: 1, stderr: expect.stringMatching(/^config.yml/) })
     expect(await runIn(files, 'client-config')).toEqual(await runIn({}, 'client-config'))
   })
 
-  test('a command with --server and a token needs no valid file in its directory', async () => {
+  test('a command with --server and a token ignores an invalid configuration file in its directory', async () => {
     using api = new MockedAdminApi()
     api.answer('GET origins', OriginList, { items: [], next: null })
     const files = { 'config.yaml': 'listen: [', 'config.yml': 'listen: [' }
@@ -128,7 +128,7 @@ describe('terramirror config', () => {
       { git: { 'a.example': { include: ['acme/*'] } } },
     ],
     ['one origin', 'origins: a.example', { defaultOrigin: 'a.example' }],
-  ])('accepts %s', async (_, yaml, expected) => {
+  ])('accepts a configuration with %s', async (_, yaml, expected) => {
     const { stdout, stderr } = await runIn({ 'config.yaml': yaml }, 'config', '--json')
     expect(stderr).toBe('')
     expect(JSON.parse(stdout)).toMatchObject(expected)
@@ -144,7 +144,7 @@ describe('terramirror config', () => {
       /policies.payments: its callers can use nothing.*providers: \{\}/,
     ],
     ['auth: { login: { identity: staff, clientId: x } }', 1, /auth.login.identity: expected the name of an entry/],
-  ])('names the cause and the fix for %j', async (yaml, code, message) => {
+  ])('explains the mistake and the fix for the configuration %j', async (yaml, code, message) => {
     expect(await runIn({ 'config.yaml': yaml }, 'config')).toMatchObject({
       code,
       stderr: expect.stringMatching(message),
@@ -152,13 +152,13 @@ describe('terramirror config', () => {
   })
 })
 
-test('a list for warm may have versions with a v, and is rejected with CR line endings', () => {
+test('a warm list accepts versions with a "v" prefix, and rejects CR line endings', () => {
   expect(parseWarmSource('acme/widget v1.0.0')).toEqual({ source: 'acme/widget', version: '1.0.0' })
   expect(() => textOf(Buffer.from('# nightly\racme/widget\r'), 'list')).toThrow('list has CR line endings')
 })
 
-describe('in a directory without a mirror', () => {
-  test('doctor checks only the client', async () => {
+describe('a directory without a mirror', () => {
+  test('doctor checks only the client if the directory has no mirror', async () => {
     const { stdout } = await runIn({ 'a.tfrc': '' }, 'doctor', '--client-config', 'a.tfrc', '--offline', '--json')
     expect(JSON.parse(stdout).findings).toMatchObject([
       { check: 'configuration', verdict: 'skipped' },
@@ -167,7 +167,7 @@ describe('in a directory without a mirror', () => {
     ])
   })
 
-  test('operator commands say that there is none', async () => {
+  test('operator commands report "no mirror found"', async () => {
     expect((await runIn({}, 'stats')).stderr).toMatch(/^no mirror found: /)
   })
 })

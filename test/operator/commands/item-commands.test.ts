@@ -17,8 +17,7 @@ afterEach(() => api[Symbol.dispose]())
 const run = (...args: string[]) => runCommand([...args, ...api.options])
 const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
 
-/** Answers packages in two pages. */
-function answerTwoPages(): void {
+function stubTwoPackagePages(): void {
   api.route('GET packages', ({ query }) => ({
     body: PackagePage.parse(
       query.cursor === undefined
@@ -29,8 +28,8 @@ function answerTwoPages(): void {
 }
 
 describe('terramirror list', () => {
-  test('is a table with size, ages, hits and pins; tells that there is more', async () => {
-    answerTwoPages()
+  test('prints a table with size, ages, hits and pins, and the cursor of the next page', async () => {
+    stubTwoPackagePages()
     const { code, stdout, stderr } = await run('list')
     expect(code).toBe(0)
     expect(stdout.split('\n')[0]).toMatch(/^PROVIDER +VERSION +PLATFORM +SIZE +CACHED +LAST USED +HITS +PINS$/)
@@ -40,16 +39,16 @@ describe('terramirror list', () => {
     expect(stderr).toContain("--cursor 'c1'")
   })
 
-  test('works with a mirror that knows only its cache', async () => {
-    const refusal = { ...Object(problem('REQUEST_INVALID', 'not valid')), problems: ['query.published: unknown'] }
+  test('works with an older mirror that cannot list uncached in-house items', async () => {
+    const rejection = { ...Object(problem('REQUEST_INVALID', 'not valid')), problems: ['query.published: unknown'] }
     api.route('GET packages', ({ query }) =>
-      'published' in query ? { status: 400, body: refusal } : { body: { items: [cachedPackage()], next: null } },
+      'published' in query ? { status: 400, body: rejection } : { body: { items: [cachedPackage()], next: null } },
     )
     expect(json(await run('list', '--json')).items).toHaveLength(1)
   })
 
-  test('--all follows the pages, in the table as in JSON', async () => {
-    answerTwoPages()
+  test('fetches every page with --all, for both the table and JSON', async () => {
+    stubTwoPackagePages()
     const table = await run('list', '--all')
     expect(table.stdout.match(/hashicorp\/aws/g)).toHaveLength(2)
     expect(table.stderr).toBe('')
@@ -59,7 +58,7 @@ describe('terramirror list', () => {
     expect(json(await run('list', '--json'))).toMatchObject({ items: [{}], next: 'c1' })
   })
 
-  test('passes filters on', async () => {
+  test('sends its filters as query parameters', async () => {
     api.answer('GET packages', PackagePage, { items: [], next: null })
     const { code, stdout, stderr } = await run(
       'list',
@@ -87,12 +86,12 @@ describe('terramirror list', () => {
     [['--limit', '0'], 'from 1 to 500'],
     [['--limit', '501'], 'from 1 to 500'],
     [['--name', 'vpc'], 'add --modules'],
-  ])('%j is wrong use', async (args, reason) => {
+  ])('"list" with %j is a usage error', async (args, reason) => {
     const { code, stderr } = await run('list', ...args)
     expect([code, stderr]).toEqual([2, expect.stringContaining(reason)])
   })
 
-  test('a list that leads back to itself ends', async () => {
+  test('fails instead of looping if the mirror repeats a cursor', async () => {
     api.answer('GET packages', PackagePage, { items: [], next: 'again' })
     const { code, stderr } = await run('list', '--all')
     expect([code, stderr]).toEqual([1, expect.stringContaining('returned the same page again')])
@@ -100,11 +99,11 @@ describe('terramirror list', () => {
 })
 
 describe('terramirror show', () => {
-  test('tells hashes, signer, origin, usage and pins of a package', async () => {
+  test("prints a package's hashes, signer, origin, usage and pins", async () => {
     api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     const { code, stdout } = await run('show', 'hashicorp/aws', '5.100.0', 'linux_amd64')
     expect(code).toBe(0)
-    for (const piece of [
+    for (const pattern of [
       /^item +registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64$/m,
       /^hashes +zh:abab.*\n +h1:abc=$/m,
       /signed with key 34365D9472D7468F, HashiCorp Security/,
@@ -112,7 +111,7 @@ describe('terramirror show', () => {
       /^last used +never$/m,
       /^pins +prod$/m,
     ]) {
-      expect(stdout).toMatch(piece)
+      expect(stdout).toMatch(pattern)
     }
     const query = { published: 'true', namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
     expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([cachedPackage()])
@@ -122,7 +121,7 @@ describe('terramirror show', () => {
     ])
   })
 
-  test('tells what a module calls, and what of it is not mirrored', async () => {
+  test("prints a module's dependencies, including those that are not mirrored", async () => {
     api.answer('GET modules', ModulePage, { items: [cachedModule()], next: null })
     const { stdout } = await run('show', 'registry.terraform.io/terraform-aws-modules/vpc/aws@5.1.0')
     expect(stdout).toMatch(/^calls +registry\.terraform\.io\/acme\/flow\/aws ~> 1\.0$/m)
@@ -131,7 +130,7 @@ describe('terramirror show', () => {
     expect(api.seen[0]?.query).toMatchObject({ origin: 'registry.terraform.io', name: 'vpc', type: 'aws' })
   })
 
-  test('of nothing says so', async () => {
+  test('"show" fails if the item is not cached', async () => {
     api.answer('GET packages', PackagePage, { items: [], next: null })
     const { code, stderr } = await run('show', 'hashicorp/aws')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for hashicorp/aws')])
@@ -145,13 +144,13 @@ describe('terramirror purge', () => {
     bytes: 123_456_789,
   }
 
-  test('without a terminal wants --yes, and removes nothing', async () => {
+  test('requires --yes without a terminal, and removes nothing', async () => {
     const { code, stderr } = await run('purge', 'hashicorp/aws', '5.100.0')
     expect([code, stderr]).toEqual([2, expect.stringContaining('add --yes')])
     expect(api.seen).toEqual([])
   })
 
-  test('with --yes removes what is named, at the origin that holds it', async () => {
+  test("looks up the item's origin and removes the item with --yes", async () => {
     api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     api.answer('DELETE packages/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64', PurgeResult, removed)
     const { code, stdout } = await run('purge', 'hashicorp/aws', '5.100.0', 'linux_amd64', '--yes')
@@ -159,7 +158,7 @@ describe('terramirror purge', () => {
     expect(api.seen.at(-1)?.query).toEqual({ forget: 'false' })
   })
 
-  test('of nothing says so, and is a failure', async () => {
+  test('"purge" fails if the item is not cached', async () => {
     api.answer('GET packages', PackagePage, { items: [], next: null })
     api.answer('DELETE packages/a.example/acme/typo', PurgeResult, { removed: [], pinned: [], bytes: 0 })
     for (const name of ['acme/typo', 'a.example/acme/typo']) {
@@ -168,7 +167,7 @@ describe('terramirror purge', () => {
     }
   })
 
-  test('asks for the origin where there are two', async () => {
+  test('requires a host name if the item is cached from two origins', async () => {
     const items = [cachedPackage(), cachedPackage({ origin: 'registry.opentofu.org' })]
     api.answer('GET packages', PackagePage, { items, next: null })
     const { code, stderr } = await run('purge', 'hashicorp/aws', '--yes')
@@ -176,7 +175,7 @@ describe('terramirror purge', () => {
     expect(stderr).toContain('name one: registry.terraform.io/hashicorp/aws or registry.opentofu.org/hashicorp/aws')
   })
 
-  test('what is pinned stays, and the exit code tells', async () => {
+  test('keeps pinned items, and exits with 1', async () => {
     const result = { removed: [], pinned: ['localhost:8443/acme/vpc/aws 1.0.0'], bytes: 0 }
     api.answer('DELETE modules/localhost:8443/acme/vpc/aws', PurgeResult, result)
     const { code, stdout } = await run('purge', 'localhost:8443/acme/vpc/aws', '--yes', '--forget')
@@ -195,7 +194,7 @@ describe('terramirror refresh', () => {
     changes: [{ filename: 'widget.zip', held: 'aa'.repeat(32), offered: 'bb'.repeat(32) }],
   }
 
-  test('of a version that was published again with other content shows both digests, and fails without --accept', async () => {
+  test('shows both digests of a republished version, and fails without --accept', async () => {
     api.answer('POST refresh', RefreshResult, changed, 409)
     const { code, stdout } = await run('refresh', 'acme/widget', '1.0.0')
     expect(code).toBe(1)
@@ -206,14 +205,14 @@ describe('terramirror refresh', () => {
     expect(json(await run('refresh', 'acme/widget', '1.0.0', '--json'))).toEqual(changed)
   })
 
-  test('with --accept replaces it', async () => {
+  test('replaces a republished version with --accept', async () => {
     api.answer('POST refresh', RefreshResult, { ...changed, outcome: 'replaced' })
     const { code, stdout } = await run('refresh', 'acme/widget@1.0.0', '--accept')
     expect([code, stdout]).toEqual([0, expect.stringContaining(`was:     ${'aa'.repeat(32)}`)])
     expect(api.seen.at(-1)?.body).toMatchObject({ accept: true })
   })
 
-  test('takes a git repository with one of its tags', async () => {
+  test('accepts a git repository and a tag as arguments', async () => {
     const address = 'git::https://github.com/acme/net'
     const result = { address, version: 'v1.0.0', outcome: 'replaced' as const, added: ['commit abc'], changes: [] }
     api.answer('POST refresh', RefreshResult, result)
@@ -222,7 +221,7 @@ describe('terramirror refresh', () => {
     expect(api.seen.at(-1)?.body).toEqual({ address, version: 'v1.0.0', accept: true })
   })
 
-  test('of a list names new versions', async () => {
+  test('prints the new versions when a version list is refreshed', async () => {
     const result = { ...changed, version: null, outcome: 'grown' as const, added: ['1.1.0'], changes: [] }
     api.answer('POST refresh', RefreshResult, result)
     expect((await run('refresh', 'acme/widget')).stdout).toBe(
@@ -230,14 +229,14 @@ describe('terramirror refresh', () => {
     )
   })
 
-  test('a problem of the API is told as such, also where a good answer may have its status', async () => {
+  test('reports a 409 error body as an error, although a valid result can also have status 409', async () => {
     api.route('POST refresh', () => ({ status: 409, body: problem('ACCEPT_REQUIRED', 'needs a yes') }))
     const { code, stderr } = await run('refresh', 'acme/widget', '1.0.0')
     expect([code, stderr]).toEqual([1, expect.stringContaining('needs a yes (ACCEPT_REQUIRED')])
   })
 
   test.each([[['acme/widget', '--accept']], [['acme/widget', '1.0.0', 'linux_amd64']], [['widget']]])(
-    '%j is wrong use',
+    '"refresh" with %j is a usage error',
     async (args) => {
       expect((await run('refresh', ...args)).code).toBe(2)
     },
@@ -253,7 +252,7 @@ describe('terramirror pin', () => {
     bytes: 5_000_000,
   }
 
-  test('set sends items, jobs and lock files', async () => {
+  test('"pin set" sends items, jobs and lock files', async () => {
     api.answer('PUT pins/prod', PinSet, prod)
     const args = ['hashicorp/aws 5.100.0', 'acme.example/a/b', '--job', 'j1', '--lock-file', '/dev/null']
     const { code, stdout } = await run('pin', 'set', 'prod', ...args)
@@ -265,13 +264,13 @@ describe('terramirror pin', () => {
     })
   })
 
-  test('set of nothing, or of no address, is wrong use', async () => {
+  test('"pin set" without items, or with an invalid address, is a usage error', async () => {
     expect((await run('pin', 'set', 'prod')).code).toBe(2)
     expect((await run('pin', 'set', 'prod', 'aws')).code).toBe(2)
     expect(api.seen).toEqual([])
   })
 
-  test('list, and pin alone, show the sets; show shows one; delete deletes it', async () => {
+  test('lists, shows and deletes pin sets, and lists by default', async () => {
     api.answer('GET pins', PinPage, { items: [prod], next: null })
     api.answer('GET pins/prod', PinSet, prod)
     api.route('GET pins/other', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'no such set') }))
@@ -287,7 +286,7 @@ describe('terramirror pin', () => {
 })
 
 describe('terramirror explain', () => {
-  test('has a mark, a verdict and the evidence of each finding', async () => {
+  test('prints each finding with its status marker, result and details', async () => {
     api.answer('GET explain', Explanation, {
       address: 'registry.terraform.io/hashicorp/aws',
       version: '5.100.0',
@@ -326,7 +325,7 @@ describe('terramirror explain', () => {
     expect(api.seen.at(-1)?.query).toEqual({ address: 'hashicorp/aws', version: '5.100.0' })
   })
 
-  test('says a thing once, not once a platform', async () => {
+  test('merges findings that are identical for several platforms', async () => {
     const { authentication } = cachedPackage()
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
     api.answer('GET explain', Explanation, {
@@ -354,7 +353,7 @@ describe('terramirror explain', () => {
     ])
   })
 
-  test('has a line for each platform if an older server does not name the parts', async () => {
+  test('prints one line per platform if an older mirror omits the "part" field', async () => {
     const abouts = ['archive linux_amd64', 'archive linux_arm64']
     api.answer('GET explain', Explanation, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
@@ -365,11 +364,11 @@ describe('terramirror explain', () => {
   })
 })
 
-test('terramirror stats tells what was saved, how full it is and what is used most', async () => {
+test('terramirror stats prints the traffic saved, the disk usage and the most used items', async () => {
   api.answer('GET stats', Statistics, statistics)
   const { code, stdout } = await run('stats')
   expect(code).toBe(0)
-  for (const piece of [
+  for (const pattern of [
     /^packages +12, 3 GB$/m,
     /^modules +not counted yet$/m,
     /^disk +3\.1 GB used of 100 GB$/m,
@@ -379,12 +378,12 @@ test('terramirror stats tells what was saved, how full it is and what is used mo
     /^saved +27 GB/m,
     /^ +80 +\d+ \w+ ago +registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64$/m,
   ]) {
-    expect(stdout).toMatch(piece)
+    expect(stdout).toMatch(pattern)
   }
   expect(json(await run('stats', '--json'))).toEqual(statistics)
 })
 
-test('terramirror origins shows their health, last error, and the next attempt', async () => {
+test("terramirror origins prints each origin's health, last error and next attempt", async () => {
   const rest = { signatures: 'required' as const, packages: 3, modules: 0 }
   const retryAt = new Date(Date.now() + 200_000).toISOString()
   api.answer('GET origins', OriginList, {

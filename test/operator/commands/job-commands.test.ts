@@ -18,24 +18,24 @@ afterEach(() => api[Symbol.dispose]())
 const run = (...args: string[]) => runCommand([...args, ...api.options])
 const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
 
-/** Answers for a job that ends so; each item that failed has its event. */
-function answerJob(end: Job, bad: ReturnType<typeof badItem>[] = []): void {
+/** Stubs a job that finishes in the state `end`, with an event for each failed item. */
+function stubJob(end: Job, failedItems: ReturnType<typeof badItem>[] = []): void {
   const route = end.kind === 'warm' ? 'POST warm' : 'POST verify'
   api.answer(route, WarmStarted, job({ kind: end.kind, state: 'queued' }), 202)
   api.route('GET jobs/job-1/events', async function* () {
     const events: JobEvent[] = [
       { event: 'job', data: job({ kind: end.kind }) },
-      ...bad.map((data) => ({ event: 'item' as const, data })),
+      ...failedItems.map((data) => ({ event: 'item' as const, data })),
       { event: 'job', data: end },
     ]
     yield* events
   })
-  api.answer('GET jobs/job-1', JobWithItems, { ...end, items: bad, next: null })
+  api.answer('GET jobs/job-1', JobWithItems, { ...end, items: failedItems, next: null })
 }
 
 describe('terramirror warm', () => {
-  test('sends what is to be warmed, shows failures at once, and sums up', async () => {
-    answerJob(finishedJob({ done: 1, held: 1, refused: 1 }), [badItem()])
+  test('sends the requested items, reports failures as they occur, and prints a summary', async () => {
+    stubJob(finishedJob({ done: 1, held: 1, refused: 1 }), [badItem()])
     const { code, stdout, stderr } = await run('warm', 'hashicorp/aws@~> 5.0', '--platform', 'linux_amd64')
     expect(code).toBe(1)
     const reason =
@@ -61,13 +61,13 @@ describe('terramirror warm', () => {
     [finishedJob({ done: 2, notPublished: 1 }), 1],
     [finishedJob({ done: 2 }, { state: 'failed', reason: 'the disk is full' }), 1],
     [finishedJob({ done: 2 }, { state: 'cancelled' }), 1],
-  ])('ends with the code of what became of it (%#)', async (end, code) => {
-    answerJob(end)
+  ])('exits with 0 only if the job is done and no item failed (%#)', async (end, code) => {
+    stubJob(end)
     expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(code)
   })
 
-  test('--json prints the job with what failed', async () => {
-    answerJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+  test('prints the job and its failed items with --json', async () => {
+    stubJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
     const result = await run('warm', 'hashicorp/aws', '--json', '--quiet')
     expect([result.code, result.stderr]).toEqual([1, ''])
     const document = json(result)
@@ -75,22 +75,22 @@ describe('terramirror warm', () => {
     expect(document).toMatchObject({ id: 'job-1', state: 'done', items: [badItem()], next: null })
   })
 
-  test('ends with the roots and what is not covered; only --strict makes that a failure', async () => {
+  test('lists the root modules and what is not covered, which fails only with --strict', async () => {
     const gap = { file: 'a/main.tf', line: 2, reason: 'it is gone', remedy: 'Find it.', item: badItem().item }
     const roots = [{ path: 'a', clients: ['tofu' as const] }]
     const coverage = { roots, rootCount: 1, notCovered: [gap], notCoveredCount: 1, optionalFailures: 1 }
-    answerJob(finishedJob({ refused: 1 }, { coverage }), [badItem()])
+    stubJob(finishedJob({ refused: 1 }, { coverage }), [badItem()])
     const { code, stdout } = await run('warm', 'hashicorp/aws', '-q')
     const report = ['roots: 1', '  for tofu: a', 'not covered: 1', '  a/main.tf:2: it is gone', '    Find it.', '']
     expect([code, stdout.split('\n').slice(1)]).toEqual([0, report])
     const strict = await run('warm', 'hashicorp/aws', '-q', '--strict', '--json')
     expect([strict.code, json(strict)]).toMatchObject([1, { coverage }])
     expect((await run('jobs', 'show', 'job-1')).stdout).toContain(report.join('\n'))
-    answerJob(finishedJob({ refused: 2 }, { coverage }), [badItem()])
+    stubJob(finishedJob({ refused: 2 }, { coverage }), [badItem()])
     expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(1)
   })
 
-  test('--dry-run tells what would be fetched, with a sum', async () => {
+  test('lists what would be fetched, with a total, for --dry-run', async () => {
     const plan = {
       items: [
         {
@@ -125,26 +125,26 @@ describe('terramirror warm', () => {
     expect((await run('warm', 'hashicorp/aws', '--dry-run')).code).toBe(1)
   })
 
-  test('--detach prints the id alone', async () => {
-    answerJob(finishedJob({ done: 1 }))
+  test('prints only the job ID with --detach', async () => {
+    stubJob(finishedJob({ done: 1 }))
     const { code, stdout, stderr } = await run('warm', 'hashicorp/aws', '--detach')
     expect([code, stdout]).toEqual([0, 'job-1\n'])
     expect(stderr).toContain('terramirror jobs watch job-1')
     expect(api.seen).toHaveLength(1)
   })
 
-  test('--pin makes a set of what came, if the job came to its end', async () => {
-    answerJob(finishedJob({ done: 1 }))
+  test("pins the job's items with --pin, unless the job was canceled", async () => {
+    stubJob(finishedJob({ done: 1 }))
     api.answer('PUT pins/prod', PinSet, { name: 'prod', updatedAt: TIME, items: ['x'], held: 1, bytes: 5_000_000 })
     const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
     expect([code, stderr]).toEqual([0, 'terramirror: pinned as prod: 1 cached, 5 MB\n'])
     expect(api.seen.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
-    answerJob(finishedJob({ done: 1 }, { state: 'cancelled' }))
+    stubJob(finishedJob({ done: 1 }, { state: 'cancelled' }))
     await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
     expect(api.seen.at(-1)?.method).toBe('GET')
   })
 
-  test('a refusal of the API because of what was given is wrong use', async () => {
+  test('exits with 2 if the admin API rejects the arguments', async () => {
     api.route('POST warm', () => ({ status: 400, body: problem('CONSTRAINT_INVALID', '"5.x" is no constraint') }))
     const { code, stderr } = await run('warm', 'hashicorp/aws@5.x')
     expect([code, stderr]).toEqual([2, expect.stringContaining('"5.x" is no constraint')])
@@ -156,15 +156,15 @@ describe('terramirror warm', () => {
     ['--detach', '--pin', 'x'],
     ['--platform', 'linux'],
     ['--no-such-option'],
-  ])('%s %s is wrong use, and sends nothing', async (...args) => {
+  ])('"warm" with %s %s is a usage error, and sends no request', async (...args) => {
     expect((await run('warm', 'hashicorp/aws', ...args.filter(Boolean))).code).toBe(2)
     expect(api.seen).toEqual([])
   })
 })
 
 describe('terramirror verify', () => {
-  test('sends what is to be looked at, and how fast', async () => {
-    answerJob(finishedJob({ done: 2 }, { kind: 'verify' }))
+  test('sends the name prefix, the repair flag and the rate limit', async () => {
+    stubJob(finishedJob({ done: 2 }, { kind: 'verify' }))
     const { code, stdout } = await run('verify', 'registry.terraform.io/hashicorp/', '--no-repair', '--rate', '20MB')
     expect([code, stdout]).toEqual([0, 'verify done in 3 min 20 s: 2 intact; 2 MB\n'])
     expect(api.seen[0]?.body).toEqual({ prefix: 'registry.terraform.io/hashicorp/', repair: false, rate: 20_000_000 })
@@ -172,12 +172,12 @@ describe('terramirror verify', () => {
     expect(api.seen.at(-1)?.body).toEqual({ prefix: '', repair: true })
   })
 
-  test('takes names as other commands do, and finds their origin', async () => {
-    answerJob(finishedJob({ done: 1 }, { kind: 'verify' }))
+  test('accepts an item name without a host, and looks up its origin', async () => {
+    stubJob(finishedJob({ done: 1 }, { kind: 'verify' }))
     api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     const name = 'registry.terraform.io/hashicorp/aws 5.100.0'
-    for (const words of [['hashicorp/aws', '5.100.0'], ['hashicorp/aws@5.100.0']]) {
-      expect((await run('verify', ...words)).code).toBe(0)
+    for (const args of [['hashicorp/aws', '5.100.0'], ['hashicorp/aws@5.100.0']]) {
+      expect((await run('verify', ...args)).code).toBe(0)
       expect(api.seen.find(({ method }) => method === 'POST')?.body).toMatchObject({ prefix: name })
     }
     await run('verify', 'hashicorp/aws')
@@ -186,13 +186,13 @@ describe('terramirror verify', () => {
     })
   })
 
-  test('of nothing says so, and is a failure', async () => {
+  test('"verify" fails if the item is not cached', async () => {
     api.answer('GET packages', PackagePage, { items: [], next: null })
     const { code, stderr } = await run('verify', 'acme/typo')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for acme/typo')])
   })
 
-  test('--rate without a unit is wrong use', async () => {
+  test('--rate without a unit is a usage error', async () => {
     expect((await run('verify', '--rate', '20')).code).toBe(2)
   })
 })
@@ -206,7 +206,7 @@ describe('terramirror jobs', () => {
     expect(json(await run('jobs', '--json')).items).toHaveLength(1)
   })
 
-  test('shows one with its items, all of them where that is wanted', async () => {
+  test('"jobs show" prints a job and its items, and every page with --all', async () => {
     api.route('GET jobs/job-1', ({ query }) => ({
       body: JobWithItems.parse({
         ...finishedJob({ done: 1, refused: 1 }),
@@ -222,10 +222,10 @@ describe('terramirror jobs', () => {
     expect(json(await run('jobs', 'show', 'job-1', '--json'))).toMatchObject({ id: 'job-1', next: 'c1' })
   })
 
-  test('watches one, for people and as a stream of JSON lines', async () => {
-    answerJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
-    const people = await run('jobs', 'watch', 'job-1')
-    expect([people.code, people.stdout]).toEqual([1, expect.stringContaining('warm done in 3 min 20 s')])
+  test('"jobs watch" prints a summary, or a stream of JSON lines with --json', async () => {
+    stubJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+    const text = await run('jobs', 'watch', 'job-1')
+    expect([text.code, text.stdout]).toEqual([1, expect.stringContaining('warm done in 3 min 20 s')])
     const lines = await run('jobs', 'watch', 'job-1', '--json')
     expect(lines.code).toBe(1)
     const events = lines.stdout
@@ -235,12 +235,12 @@ describe('terramirror jobs', () => {
     expect(events.map(({ event }) => event)).toEqual(['job', 'item', 'job'])
   })
 
-  test('cancels one', async () => {
+  test('"jobs cancel" cancels a job', async () => {
     api.answer('DELETE jobs/job-1', Job, finishedJob({ done: 1 }, { state: 'cancelled' }))
     expect((await run('jobs', 'cancel', 'job-1')).stdout).toMatch(/^job +job-1, warm, cancelled$/m)
   })
 
-  test('one that is not there is told', async () => {
+  test('"jobs show" fails for an unknown job', async () => {
     api.route('GET jobs/no', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'there is no job no') }))
     const { code, stderr } = await run('jobs', 'show', 'no')
     expect([code, stderr]).toEqual([1, expect.stringContaining('there is no job no (ITEM_NOT_FOUND')])

@@ -57,7 +57,7 @@ async function preview(args: readonly string[], env = {}) {
 const previewModule = (path: string, ...options: string[]) => preview([path, NETWORK, '1.0.0', ...options])
 const previewProvider = async (files: Files) => await preview([await directoryWith(files), TOOL])
 
-describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
+describe.runIf(hasPrograms('git'))('publishing a module from a git checkout', () => {
   const tracked = {
     '.gitignore': '*.zip\n*.log\n',
     'net/main.tf': TF,
@@ -66,7 +66,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   }
   const local = { 'net/debug.log': '', 'net/notes/a.txt': '', 'net/.env': '', 'net/.terraform/a': '' }
 
-  test('has the files that git tracks, and the others are named', async () => {
+  test('includes the files that git tracks, and lists the others as left out', async () => {
     const directory = join(await checkout(tracked, local), 'net')
     expect(await previewModule(directory)).toMatchObject({
       files: ['example.tfvars', 'lambda.zip', 'main.tf'],
@@ -81,7 +81,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(stdout).toMatch(/25 B {2}main\.tf\n.*debug\.log \(ignored by git\).*nothing was published/s)
   })
 
-  test('follows the .gitignore files above it if git cannot be asked', async () => {
+  test("falls back to the parent directories' .gitignore files if git is not installed", async () => {
     const directory = join(await checkout(tracked, local), 'net')
     expect(await preview([directory, NETWORK, '1.0.0'], { PATH: directory })).toMatchObject({
       files: ['main.tf', 'notes/a.txt'],
@@ -95,7 +95,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
   })
 
-  test("that belongs to another user has only its tracked files, and runs none of that user's programs", async () => {
+  test("reads another user's checkout without running programs from its git configuration", async () => {
     const top = await checkout({ 'net/main.tf': TF, 'net/key.pem': '' }, { 'net/token.json': '' })
     const directory = join(top, 'net')
     git(top, '-c', 'protocol.file.allow=always', 'submodule', 'add', await checkout({ 'a.txt': '' }), 'net/lib')
@@ -112,7 +112,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(await readdir(top)).not.toContain('ran')
   })
 
-  test('has the line endings that git has, unless .gitattributes asks for CRLF', async () => {
+  test('restores the committed line endings, unless .gitattributes requires CRLF', async () => {
     const files = { 'main.tf': TF, 'run.sh': '#!/bin/sh\n', 'a.bat': 'a\n', 'dos.txt': 'a\r\n' }
     const directory = await checkout({ ...files, '.gitattributes': '*.bat eol=crlf\n' })
     git(directory, 'clone', '-c', 'core.autocrlf=true', '.', 'clone')
@@ -126,7 +126,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     }
   })
 
-  test('is rejected if git stores a file through a filter, which may encrypt it', async () => {
+  test('fails if git stores a file through a filter such as git-crypt', async () => {
     const attributes = 'keys/** filter=git-crypt\n*.zip filter=lfs\n*.md -filter\n'
     const top = await checkout({ 'net/main.tf': TF, 'net/keys/a.pem': '', 'net/a.zip': '', 'net/keys/b.md': '' })
     const directory = await write(join(top, 'net'), { '.gitattributes': attributes })
@@ -139,7 +139,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     }
   })
 
-  test('is rejected if the checkout lacks tracked content that the module may use', async () => {
+  test('fails if a file that the module may use is not checked out, or is an LFS pointer', async () => {
     const sparse = await checkout({ 'main.tf': using('files/a.txt'), 'files/a.txt': '', 'other/b.txt': '' })
     git(sparse, 'sparse-checkout', 'set', 'other')
     expect(await previewModule(sparse)).toMatchObject({
@@ -153,7 +153,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(await previewModule(pointer)).toMatchObject({ code: 2, stderr: expect.stringContaining('git lfs pull') })
   })
 
-  test('has the links and modes that git has, even if the file system has neither', async () => {
+  test('restores the committed symlinks and file modes if the file system lacks them', async () => {
     const directory = await checkout({ 'main.tf': TF, 'run.sh': '' })
     await chmod(join(directory, 'run.sh'), 0o755)
     await symlink('main.tf', join(directory, 'link'))
@@ -168,7 +168,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(Object.fromEntries(files)).toMatchObject({ link: { size: TF.length }, 'run.sh': { executable: true } })
   })
 
-  test('is rejected if it has hidden changes or conflicts, or has moved on from its tag', async () => {
+  test("fails on changes hidden from git, merge conflicts, or commits after the version's tag", async () => {
     const directory = await checkout({ 'main.tf': TF, 'a.json': '', 'b.json': '', 'c.yaml': '' })
     git(directory, 'tag', 'v1.0.0')
     git(await write(directory, { 'c.yaml': 'mine' }), 'stash')
@@ -184,7 +184,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await preview([directory, NETWORK, '1.1.0', ...named])).code).toBe(0)
   })
 
-  test('warns of a tracked secret, and includes no other by a wildcard', async () => {
+  test('warns about a tracked secret, and does not let an --include wildcard add an untracked one', async () => {
     const directory = await checkout({ 'main.tf': TF, '.env': '' }, { 'build/a.js': '', 'build/.npmrc': '' })
     expect(await previewModule(directory, '--include', 'build/*.*')).toMatchObject({
       files: ['.env', 'build/a.js', 'main.tf'],
@@ -192,12 +192,12 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     })
   })
 
-  test('can be a build output that git ignores', async () => {
+  test('works if the whole module is a build output that git ignores', async () => {
     const top = await checkout({ '.gitignore': 'out/\n' }, { 'out/net/main.tf': TF, 'out/net/.env': '' })
     expect((await previewModule(join(top, 'out/net'))).files).toEqual(['main.tf'])
   })
 
-  test('is rejected if someone forgot to add a .tf file', async () => {
+  test('fails if someone forgot to git add a .tf file', async () => {
     const directory = await checkout({ 'main.tf': TF }, { 'outputs.tf': TF, 'scratch/main.tf': TF })
     const { code, stderr } = await previewModule(directory)
     expect([code, stderr.match(/\S+(?=, which)|The same/g)]).toEqual([2, ['outputs.tf']])
@@ -205,7 +205,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await previewModule(directory, '--exclude', 'outputs.tf')).files).toEqual(['main.tf'])
   })
 
-  test('needs --include for a build output that it uses, which brings no secrets along', async () => {
+  test('requires --include for a build output that the module uses, and still omits secrets in it', async () => {
     const built = { 'build/lambda.zip': '', 'build/.env': '' }
     const directory = await checkout({ 'main.tf': using('build/lambda.zip'), '.gitignore': 'build\n' }, built)
     expect((await previewModule(directory)).stderr).toContain('main.tf:1 may use build/lambda.zip, which is left out')
@@ -237,7 +237,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['"@/src/results.sarif"', 'src/results.sarif', true],
     ['"@/src"', 'src/created.zip', false],
     ['fileset("@/src", "*.js")', 'src/notes.txt', false],
-  ])('with %s needs --include or --exclude for the ignored %s: %s', async (expression, path, isUsed) => {
+  ])('decides whether the expression %s refers to the git-ignored file %s: %s', async (expression, path, isUsed) => {
     const text = `locals { a = ${expression} }\ndata "archive_file" "a" { output_path = "@/src/#{var.name}.zip" }`
     const main = text.replaceAll('@', '#{path.module}').replaceAll('#', '$')
     const files = { 'main.tf': main, 'src/a.js': '', 'examples/a/main.tf': '', '.gitignore': path }
@@ -254,14 +254,14 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['ci', using(`\${var.file}`), true],
     ['modules/a', TF, true],
     ['charts/a', 'locals { chart = path.module }', true],
-  ])('with the empty submodule %s and %j is rejected: %s', async (path, main, isUsed) => {
+  ])('decides whether the empty submodule %s blocks a module with %j: %s', async (path, main, isUsed) => {
     const directory = await checkout({ 'main.tf': main })
     await symlink(`${path}/a`, join(directory, 'link'))
     git(directory, 'update-index', '--add', 'link', '--cacheinfo', `160000,${'1'.repeat(40)},${path}`)
     expect((await check(directory)).errors).toEqual(isUsed ? [expect.stringContaining('not checked out')] : [])
   })
 
-  test('needs a decision about each file with --strict, which can be pasted', async () => {
+  test('requires a decision on each untracked file with --strict, and prints flags to paste', async () => {
     const directory = join(await checkout(tracked, { ...local, "net/it's [a].txt": '' }), 'net')
     const { code, stderr } = await previewModule(directory, '--strict')
     using written = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
@@ -281,7 +281,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['network@1.0.0', true],
     ['gcp/net/v1.0.0', false],
     ['v11.0.0', false],
-  ])('is compared with the tag %s: %s', async (tag, isOwn) => {
+  ])('decides whether to compare the files with the git tag %s: %s', async (tag, isOwn) => {
     const top = await checkout({ 'aws/net/main.tf': TF, 'aws/net/a': '', 'aws/net/b': '', 'gcp/net/main.tf': TF })
     git(top, 'tag', tag)
     git(top, 'rm', 'aws/net/b')
@@ -293,7 +293,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(strict.errors).toEqual(isOwn ? [expect.stringMatching(/git tag.*: b\./)] : [])
   })
 
-  test("in a subdirectory is not rejected over the repository's tag, and prefers its own", async () => {
+  test("only warns if a subdirectory differs from the repository's tag, and prefers the module's own tag", async () => {
     const top = await checkout({ 'net/main.tf': TF })
     git(top, 'tag', 'v1.0.0')
     git(await write(top, { 'net/main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
@@ -302,11 +302,11 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await check(join(top, 'net'))).warnings).toEqual([])
   })
 
-  test('gets no warning about tags if the repository has none', async () => {
+  test('does not warn about tags if the repository has none', async () => {
     expect((await check(await checkout({ 'main.tf': TF }))).warnings).toEqual([])
   })
 
-  test('includes its submodules, and warns about what differs from the commit', async () => {
+  test('includes git submodules, and warns about uncommitted changes', async () => {
     const directory = await checkout({ 'main.tf': TF, 'old.tf': TF })
     git(directory, 'submodule', 'add', await checkout({ 'main.tf': TF }), 'lib')
     await write(directory, { 'lib/notes.txt': '', 'lib/main.tf': `${TF}\n` })
@@ -325,7 +325,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   })
 })
 
-describe('a module', () => {
+describe('publishing a module', () => {
   const byVariable = (name: string) => `variable "a" { default = ${name} }\n${using(`\${var.a}`)}`
   const script = using('scripts/run')
 
@@ -355,7 +355,7 @@ describe('a module', () => {
     [script, 'echo "usage: $0"; ls $HOME/bin', 'bin/tflint', false],
     [script, 'cd $(dirname $0); mkdir -p build; cp a build/', 'build/a', false],
     ['variable "a" { default = "./kubeconfig" }', '', 'kubeconfig', false],
-  ])('with %j and the script %j may use %s: %s', async (main, run, path, isUsed) => {
+  ])('decides whether %j with the script %j may use the ignored file %s: %s', async (main, run, path, isUsed) => {
     const directory = await directoryWith({
       'main.tf': main,
       'a/main.tf': TF,
@@ -367,7 +367,7 @@ describe('a module', () => {
     expect((await check(await write(directory, { '.terraformignore': path }))).errors).toEqual([])
   })
 
-  test('leaves out what its ignore files list, also links that would be rejected', async () => {
+  test('leaves out ignored files, including symlinks that would otherwise be rejected', async () => {
     const directory = await directoryWith({
       'main.tf': TF,
       '.gitignore': '*.pem\r\n',
@@ -394,7 +394,7 @@ describe('a module', () => {
     ],
     [{ './main.tf': TF, './.terraformignore': '.*\ntest', './test/key': '' }, ['main.tf'], 'test/ (.terraformignore)'],
     [{ 'main.tf': TF, '.gitignore': 'out', out: '' }, ['.gitignore', 'main.tf', 'out'], 'lists (see --exclude): out.'],
-  ])('in the archive %j has the files %j', async (content, files, text) => {
+  ])('unpacks the archive %j into the files %j', async (content, files, text) => {
     const archive = join(await directoryWith({ 'a.zip': zipOf(content) }), 'a.zip')
     expect(await previewModule(archive)).toMatchObject({ files, stderr: expect.stringContaining(text) })
   })
@@ -423,14 +423,14 @@ describe('a module', () => {
       { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
       'may use a/b.json, which is left out',
     ],
-  ])('with %j is rejected unless it is forced', async (files, reason) => {
+  ])('rejects the broken module %j unless --force is given', async (files, reason) => {
     const directory = await directoryWith(files)
     const stderr = expect.stringContaining(reason)
     expect(await previewModule(directory)).toMatchObject({ code: 2, stderr })
     expect(await previewModule(directory, '--force')).toMatchObject({ code: 0, stderr })
   })
 
-  test('may have broken examples, and use a file that it creates', async () => {
+  test('allows broken examples, and references to files that the module creates', async () => {
     const directory = await directoryWith({
       'main.tf': `${using('a.zip')}data "archive_file" "a" { output_path = "\${path.module}/a.zip" }`,
       'b.tf': `resource "local_file" "b" { filename = "\${path.module}/../out/\${var.name}.sh" }`,
@@ -442,14 +442,14 @@ describe('a module', () => {
     expect((await previewModule(directory)).code).toBe(0)
   })
 
-  test('keeps configuration that is named after state', async () => {
+  test('keeps configuration files that have ".tfstate" in their names', async () => {
     const kept = ['a.tfstate-bucket.tf', 'a.tfstate.tf', 'a.tfstate.tftpl', 'a.tfstate.tofu.json']
     const files = Object.fromEntries(kept.map((name) => [name, name.endsWith('.tf') ? 'locals {}' : '{}']))
     const directory = await directoryWith({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
     expect((await previewModule(directory)).files).toEqual(kept)
   })
 
-  test('is not sent to an older mirror that would take its configuration for state', async () => {
+  test('fails if an older mirror would drop a .tfstate.tf file as a state file', async () => {
     await using older = createServer(async (request, response) => {
       await text(request)
       const problems = request.url?.includes('force=') ? ['query.force: unknown'] : []
@@ -467,21 +467,21 @@ describe('a module', () => {
     ['4821937', 2],
     ['3f2a9c1e', 2],
     ['20261227', 0],
-  ])('is rejected if its version is a commit ID: %s exits with %i', async (version, code) => {
+  ])('rejects a version that looks like a commit ID: %s exits with %i', async (version, code) => {
     expect((await preview([await directoryWith({ 'main.tf': TF }), NETWORK, version])).code).toBe(code)
   })
 
-  test('gets a warning if it reads a file that does not exist', async () => {
+  test('warns if the module reads a file that does not exist', async () => {
     const { code, stderr } = await previewModule(await directoryWith({ 'main.tf': using('build/lambda.zip') }))
     expect([code, stderr]).toEqual([0, expect.stringContaining('main.tf:1 uses build/lambda.zip, which does not')])
   })
 
-  test('whose version is a tag with a slash gets the version to pass', async () => {
+  test('suggests the right version if given a git tag that contains a slash', async () => {
     expect((await preview(['.', NETWORK, 'network/v1.2.0'])).stderr).toContain('pass only the end of the tag, v1.2.0')
   })
 })
 
-describe('a provider', async () => {
+describe('publishing a provider', async () => {
   const name = (end: string) => `terraform-provider-tool_1.0.0_${end}`
   const zips = await release('1.0.0', { platforms: ['linux_amd64'] })
 
@@ -493,19 +493,19 @@ describe('a provider', async () => {
     [{ [name('linux_armv7.zip')]: '' }, "no client requests. Use Go's names, such as linux_arm."],
     [{ [name('darwin_all.zip')]: '' }, 'such as darwin_amd64 and darwin_arm64'],
     [{ 'tool.zip': '' }, 'tool.zip is not named'],
-  ])('is rejected with %j', async (more, reason) => {
+  ])('rejects a release with the misnamed or misplaced package %j', async (more, reason) => {
     expect(await previewProvider({ ...zips, ...more })).toMatchObject({
       code: 1,
       stderr: expect.stringContaining(reason),
     })
   })
 
-  test('may have other archives of its platforms, and of its source', async () => {
+  test('ignores source archives, and extra archives of platforms that already have a zip', async () => {
     const others = { 'tool_Linux_x86_64.tar.gz': '', 'tool-1.0.0.tar.gz': '' }
     expect((await previewProvider({ ...zips, ...others })).files).toEqual(Object.keys(zips))
   })
 
-  test("gets the repository's manifest if it is next to dist/, or named", async () => {
+  test('includes the registry manifest if it is next to dist/ or passed as an argument', async () => {
     const top = await directoryWith({ 'terraform-registry-manifest.json': '{}' })
     const named = [await directoryWith(zips), join(top, 'terraform-registry-manifest.json')]
     for (const paths of [[await write(join(top, 'dist'), zips)], named]) {

@@ -17,8 +17,8 @@ beforeEach(async () => {
 })
 afterEach(() => api[Symbol.asyncDispose]())
 
-/** A job that goes on, a megabyte in a tenth of a second, until it is cancelled or at its end. */
-function answerLongJob({ steps = 1000 }: { steps?: number } = {}): void {
+/** Stubs a job that advances by a megabyte every 100 ms, until it finishes or is canceled. */
+function stubLongJob({ steps = 1000 }: { steps?: number } = {}): void {
   api.answer('POST warm', WarmStarted, job(), 202)
   api.route('GET jobs/job-1/events', async function* () {
     for (let step = 1; step <= steps; step++) {
@@ -41,9 +41,9 @@ function answerLongJob({ steps = 1000 }: { steps?: number } = {}): void {
 
 const methods = () => api.seen.map(({ method, path }) => `${method} ${path}`)
 
-describe.skipIf(!terminalAvailable())('on a terminal', () => {
-  test('a job has bars for items and bytes, with rate and time left; failures stand above them', async () => {
-    answerLongJob({ steps: 20 })
+describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
+  test('a job shows progress bars with rate and time left, and prints failures above them', async () => {
+    stubLongJob({ steps: 20 })
     await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[=+-+\] \d+ of 20/)
     await run.waitFor(/bytes \[=+-+\] [\d.]+ MB of 20 MB, [\d.]+ MB\/s, \d+ s left/)
@@ -56,8 +56,8 @@ describe.skipIf(!terminalAvailable())('on a terminal', () => {
     expect(screen.lastIndexOf('items [')).toBeLessThan(screen.indexOf('warm done'))
   })
 
-  test('Ctrl-C cancels the job and awaits its end', async () => {
-    answerLongJob()
+  test('Ctrl-C cancels the job and waits for it to end', async () => {
+    stubLongJob()
     await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
@@ -67,9 +67,9 @@ describe.skipIf(!terminalAvailable())('on a terminal', () => {
     expect(methods()).toContain('DELETE jobs/job-1')
   })
 
-  test('a second Ctrl-C leaves a job that does not end', async () => {
-    answerLongJob()
-    // It is cancelled, and takes its time.
+  test('a second Ctrl-C stops waiting for a job that is slow to cancel', async () => {
+    stubLongJob()
+    // The cancellation is accepted, but the job keeps running.
     api.answer('DELETE jobs/job-1', Job, job())
     await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[/)
@@ -83,8 +83,8 @@ describe.skipIf(!terminalAvailable())('on a terminal', () => {
     expect(run.screen.lastIndexOf('\u001b[?7h')).toBeGreaterThan(run.screen.lastIndexOf('\u001b[?7l'))
   })
 
-  test('Ctrl-C leaves a job that is only watched', async () => {
-    answerLongJob()
+  test('Ctrl-C in "jobs watch" does not cancel the job', async () => {
+    stubLongJob()
     await using run = runOnTerminal(['jobs', 'watch', 'job-1', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
@@ -92,7 +92,7 @@ describe.skipIf(!terminalAvailable())('on a terminal', () => {
     expect(methods()).not.toContain('DELETE jobs/job-1')
   })
 
-  test('titles and errors have colors, unless NO_COLOR is set', async () => {
+  test('table headers and errors are styled, unless NO_COLOR is set', async () => {
     api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     for (const [env, bold, red] of [
       [{}, '\u001b[1m', '\u001b[31m'],
@@ -117,7 +117,7 @@ describe.skipIf(!terminalAvailable())('on a terminal', () => {
     ['\r', 1, false],
     ['\u0004', 1, false],
     ['\u0003', 1, false],
-  ])('purge asks, and %j is answered with exit code %d', async (keys, code, isRemoved) => {
+  ])('typing %j at the purge confirmation prompt exits with %d', async (keys, code, isRemoved) => {
     api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     api.answer(route, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
     await using run = runOnTerminal([...purge, ...api.options])

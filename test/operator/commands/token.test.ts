@@ -13,7 +13,7 @@ async function createToken(...args: string[]) {
   return { token, settings: parse(yaml) }
 }
 
-test('a client token is new each time, and comes with its entry', async () => {
+test('"token" prints a new client token each time, with its configuration entry', async () => {
   const { token, settings } = await createToken('ci', '--policy', '007', '--expires', '2999-06-30', '--in-path')
   expect(token).toMatch(/^tmr_[\w-]{43}$/)
   const ci = { sha256: hash('sha256', token), policy: '007', expires: '2999-06-30', inPath: true }
@@ -53,7 +53,7 @@ test('two operators cannot share a token', async () => {
   expect(error?.message).toContain('the same token as bob')
 })
 
-test('--json and --key print nothing else', async () => {
+test('"token --json" prints only JSON, and "token --key" only a key', async () => {
   const { token, ...rest } = JSON.parse((await runCommand(['token', 'ci', '--json'])).stdout)
   expect(rest).toEqual({ name: 'ci', section: 'auth.tokens', entry: { sha256: hash('sha256', token) } })
   expect((await runCommand(['token', '--key'])).stdout).toMatch(/^[0-9a-f]{64}\n$/)
@@ -68,7 +68,7 @@ test.each([
   ['a --role read --policy b', 'cannot be used with'],
   ['a --expires 2020-01-01', 'not in the future'],
   ['a --expires soon', 'expected a date'],
-])('"token %s" is wrong use', async (line, message) => {
+])('"token %s" is a usage error', async (line, message) => {
   const run = await runCommand(['token', ...line.split(' ').filter(Boolean)])
   expect(run).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(message) })
 })

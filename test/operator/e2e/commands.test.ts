@@ -15,9 +15,7 @@ import { CURRENT_PLATFORM, terraformAvailable } from '../../fixtures/terraform-c
 import { PROGRAM } from '../../programs.ts'
 import { runOnTerminal, terminalAvailable } from '../pseudo-terminal.ts'
 
-/*
- * The commands against a real mirror, which they find by its configuration alone: its socket, its token.
- */
+/** Runs the commands against a real mirror. They find its socket and token through its configuration alone. */
 
 const WIDGET = `${HOST}/acme/widget`
 const ITEM = `${WIDGET} 1.1.0 ${CURRENT_PLATFORM}`
@@ -47,8 +45,8 @@ function startSocketMirror(): Promise<SpawnedMirror> {
   return spawnMirror({ origin, config: { admin, origins: { [HOST]: { allowPrivateAddresses: true } } } })
 }
 
-const here = (of = mirror) => ['--config', join(of.folder, 'config.yaml')]
-const run = (...args: string[]) => runCommand([...args, ...here()])
+const configArgs = (of = mirror) => ['--config', join(of.folder, 'config.yaml')]
+const run = (...args: string[]) => runCommand([...args, ...configArgs()])
 const json = async (...args: string[]) => JSON.parse((await run(...args, '--json')).stdout)
 
 /** Runs the program as a process of its own, without a terminal. */
@@ -59,8 +57,8 @@ async function runProcess(...args: string[]): Promise<{ code: number; stdout: st
   return { code: Number(code), stdout, stderr }
 }
 
-describe('names', () => {
-  test('are the same in all commands, and stand for that one thing', async () => {
+describe('item names', () => {
+  test('warm, verify, export and purge accept the same item names', async () => {
     expect((await run('warm', WIDGET, '2.0.0', 'linux_arm64')).code).toBe(0)
     const verified = await run('verify', 'acme/widget', '2.0.0')
     expect(verified).toMatchObject({ code: 0, stdout: expect.stringContaining(': 1 intact; ') })
@@ -69,21 +67,21 @@ describe('names', () => {
     expect((await run('purge', 'acme/widget 2.0.0 linux_arm64', '--yes')).code).toBe(0)
   })
 
-  test('of nothing are a failure that says so, at once', async () => {
+  test('verify, purge and export fail with a message if the named item is not cached', async () => {
     for (const name of ['acme/typo', `${HOST}/acme/typo`]) {
-      for (const words of [['verify'], ['purge', '--yes'], ['export', join(mirror.folder, 'none.tar')]]) {
-        const { code, stderr } = await runProcess(...words, name, ...here())
-        expect([code, stderr], words[0]).toEqual([1, expect.stringMatching(/nothing .*cached/)])
+      for (const args of [['verify'], ['purge', '--yes'], ['export', join(mirror.folder, 'none.tar')]]) {
+        const { code, stderr } = await runProcess(...args, name, ...configArgs())
+        expect([code, stderr], args[0]).toEqual([1, expect.stringMatching(/nothing .*cached/)])
       }
     }
   })
 })
 
 describe('warm', () => {
-  test('brings what was asked for, is told what it is worth, and repeats nothing', async () => {
+  test('warm plans and fetches the requested version, and does not fetch it twice', async () => {
     const plan = await run('warm', `${WIDGET}@~> 1.0`, '--platform', CURRENT_PLATFORM, '--dry-run')
     expect([plan.code, plan.stdout]).toEqual([0, expect.stringContaining(ITEM)])
-    const first = await runProcess('warm', `${WIDGET}@~> 1.0`, '--platform', CURRENT_PLATFORM, ...here())
+    const first = await runProcess('warm', `${WIDGET}@~> 1.0`, '--platform', CURRENT_PLATFORM, ...configArgs())
     expect(first, mirror.logText).toMatchObject({
       code: 0,
       stdout: expect.stringMatching(/^warm done in .*: 1 fetched; /),
@@ -93,7 +91,7 @@ describe('warm', () => {
     expect(second).toMatchObject({ code: 0, stdout: expect.stringMatching(/: 1 already cached; /) })
   })
 
-  test('tells what is not published, with exit code 1, and what is no constraint, with 2', async () => {
+  test('warm exits with 1 for an unpublished provider, and with 2 for invalid input', async () => {
     const absent = await run('warm', `${WIDGET}@1.1.0`, `${HOST}/acme/nothing`, '--platform', CURRENT_PLATFORM)
     expect(absent.code).toBe(1)
     expect(absent.stdout).toMatch(/acme\/nothing.*not published/)
@@ -101,20 +99,20 @@ describe('warm', () => {
     expect((await run('warm', '--lock-file', '/etc/hosts')).code).toBe(2)
   })
 
-  test.skipIf(!terminalAvailable())('shows bars on a terminal while it runs', async () => {
+  test.skipIf(!terminalAvailable())('warm shows progress bars on a terminal', async () => {
     using _fault = origin.fault({ kind: 'archive', provider: 'acme/gadget' }, { delayMs: 1500 })
     const args = ['warm', `${HOST}/acme/gadget`, '--platform', 'linux_amd64', '--platform', 'linux_arm64']
-    await using terminal = runOnTerminal([...args, ...here()])
+    await using terminal = runOnTerminal([...args, ...configArgs()])
     await terminal.waitFor(/items \[-+\] 0 of 2/)
     expect(await terminal.exitCode, terminal.screen).toBe(0)
     expect(terminal.screen).toMatch(/warm done in .*: 2 fetched; /)
   })
 
-  test('goes on with the job when the mirror is killed and started again', async () => {
+  test('warm finishes its job after the mirror is killed and restarted', async () => {
     await using other = await startSocketMirror()
     const fault = origin.fault({ kind: 'archive', version: '2.0.0' }, { hang: true })
-    const words = ['warm', `${WIDGET}@2.0.0`, '--platform', 'linux_amd64', '--json']
-    const running = runProcess(...words, ...here(other))
+    const args = ['warm', `${WIDGET}@2.0.0`, '--platform', 'linux_amd64', '--json']
+    const running = runProcess(...args, ...configArgs(other))
     await expect.poll(() => fault.struck).toBeGreaterThan(0)
     // The job can reach the origin before the command has learned its id.
     await expect.poll(() => other.logLines).toContainEqual(expect.objectContaining({ method: 'POST', status: 202 }))
@@ -128,7 +126,7 @@ describe('warm', () => {
 })
 
 test.skipIf(terraformAvailable() === undefined)(
-  'a configuration folder that was warmed is installed by the real client without the origin',
+  'terraform init works without the origin after its directory was warmed',
   async () => {
     await using other = await startSocketMirror()
     const net = { source: `${HOST}/acme/net/aws`, version: '~> 1.0' }
@@ -149,7 +147,7 @@ test.skipIf(terraformAvailable() === undefined)(
       CURRENT_PLATFORM,
       '--pin',
       'prod',
-      ...here(other),
+      ...configArgs(other),
     ])
     expect(warmed.code, warmed.stdout + warmed.stderr).toBe(0)
     expect(warmed.stdout).toMatch(/: 3 fetched; /)
@@ -164,13 +162,13 @@ test.skipIf(terraformAvailable() === undefined)(
     } finally {
       await origin.start()
     }
-    const purge = await runCommand(['purge', WIDGET, '--yes', ...here(other)])
+    const purge = await runCommand(['purge', WIDGET, '--yes', ...configArgs(other)])
     expect([purge.code, purge.stdout]).toEqual([1, expect.stringMatching(/kept, because .* pinned/)])
   },
 )
 
-describe('what is cached', () => {
-  test('is listed, shown, explained and counted', async () => {
+describe('commands on cached items', () => {
+  test('list, show, explain, stats and origins report on the cached items', async () => {
     await run('warm', `${WIDGET}@1.1.0`, '--module', `${HOST}/acme/net/aws@1.0.0`, '--platform', CURRENT_PLATFORM)
     expect((await run('list', 'widget')).stdout).toMatch(new RegExp(`^${WIDGET} +1\\.1\\.0 +${CURRENT_PLATFORM} `, 'm'))
     expect((await run('list', '--modules')).stdout).toContain(`${HOST}/acme/net/aws`)
@@ -184,7 +182,7 @@ describe('what is cached', () => {
     expect((await run('origins')).stdout).toMatch(new RegExp(`^${HOST} +healthy `, 'm'))
   })
 
-  test('is verified, refreshed, pinned and purged', async () => {
+  test('verify, refresh, pin and purge work on cached items', async () => {
     await run('warm', `${WIDGET}@1.0.0`, '--platform', 'linux_amd64', '--platform', 'linux_arm64')
     const verified = await run('verify', `${WIDGET} 1.0.0`)
     expect(verified, verified.stdout).toMatchObject({
@@ -203,7 +201,7 @@ describe('what is cached', () => {
     expect((await run('purge', WIDGET, '1.0.0', '--yes')).code).toBe(0)
   })
 
-  test('jobs are listed, shown, watched again and not cancelled twice', async () => {
+  test('a finished job can be watched, listed and shown, and canceling it has no effect', async () => {
     const { stdout } = await run('warm', `${WIDGET}@1.1.0`, '--detach')
     const id = stdout.trim()
     expect((await run('jobs', 'watch', id)).code).toBe(0)
@@ -215,10 +213,10 @@ describe('what is cached', () => {
 })
 
 describe('reaching the mirror', () => {
-  test('the public port is told from the admin API, and a wrong token is told', async () => {
+  test('commands explain the mistake when given the public port or a wrong token', async () => {
     const caFile = join(mirror.dataDir, 'state', 'tls', 'ca.pem')
-    for (const asksOrSends of [['list'], ['verify', '--detach'], ['import', caFile]]) {
-      const wrongPort = await runCommand([...asksOrSends, '--server', mirror.url, '--token', 'x', '--ca-file', caFile])
+    for (const command of [['list'], ['verify', '--detach'], ['import', caFile]]) {
+      const wrongPort = await runCommand([...command, '--server', mirror.url, '--token', 'x', '--ca-file', caFile])
       expect(wrongPort).toMatchObject({
         code: 1,
         stderr: expect.stringContaining('is where the mirror serves clients'),
@@ -230,10 +228,12 @@ describe('reaching the mirror', () => {
     })
   })
 
-  test('over TLS, with the mirror’s own authority and token found by the configuration', async () => {
+  test('commands connect over TLS with the CA and token that they find through the configuration', async () => {
     await using other = await spawnMirror({ origin, config: { admin: { listen: { port: await freePort() } } } })
-    expect(await runCommand(['list', ...here(other)])).toMatchObject({ code: 0, stdout: '' })
+    expect(await runCommand(['list', ...configArgs(other)])).toMatchObject({ code: 0, stdout: '' })
     await other.kill()
-    expect((await runCommand(['list', ...here(other)])).stderr).toMatch(/^nothing listens at https:\/\/localhost:\d+\//)
+    expect((await runCommand(['list', ...configArgs(other)])).stderr).toMatch(
+      /^nothing listens at https:\/\/localhost:\d+\//,
+    )
   })
 })

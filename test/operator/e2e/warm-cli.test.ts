@@ -15,9 +15,7 @@ import { CURRENT_PLATFORM, terraformAvailable } from '../../fixtures/terraform-c
 import { request } from '../../server/operations/warm/warm-fixture.ts'
 import { openWarmHost } from '../../server/operations/warm/warm-host.ts'
 
-/*
- * What was warmed is all that the real CLI needs: `terraform init` of the same configuration, without its origin.
- */
+/** Checks that a warmed cache has everything that the real `terraform init` needs, without the origin. */
 
 const ready = terraformAvailable() !== undefined
 const OTHER = 'other.example.test'
@@ -102,7 +100,7 @@ const expected = {
 }
 
 let origin: TestOrigin
-let folder: string
+let tempDir: string
 
 beforeAll(async () => {
   if (!ready) return
@@ -118,12 +116,12 @@ beforeAll(async () => {
     origin.page(HOST, path, fileReply(zip.body, zip.sha256))
     origin.publishModule({ module, version, location: path })
   }
-  folder = await prepareFolder({ origin })
+  tempDir = await prepareFolder({ origin })
 })
 afterAll(async () => {
   if (!ready) return
   await origin[Symbol.asyncDispose]()
-  await rm(folder, { recursive: true, force: true })
+  await rm(tempDir, { recursive: true, force: true })
 })
 
 /** The configuration as files. */
@@ -134,41 +132,41 @@ async function write(dir: string): Promise<void> {
   }
 }
 
-/** The request that `terramirror warm FOLDER` sends for the configuration. */
-async function readFolder(): Promise<WarmRequest> {
+/** The request that `terramirror warm DIR` sends for the configuration. */
+async function buildRequest(): Promise<WarmRequest> {
   await using temp = await mkdtempDisposable(join(tmpdir(), 'test-warm-'))
   await write(temp.path)
   return await readWarmRequest({
-    ...{ words: [temp.path], module: [], lockFile: [], fromFile: [] },
+    ...{ args: [temp.path], module: [], lockFile: [], fromFile: [] },
     ...{ platform: [CURRENT_PLATFORM], followModules: true, dryRun: false },
   })
 }
 
 describe.runIf(ready)('a configuration that was warmed', () => {
-  test('is all that terraform init needs: it succeeds without the origin, and nothing more was brought', async () => {
+  test('warm fetches exactly what terraform init needs to succeed without the origin', async () => {
     let plan: readonly string[]
     {
-      await using host = await openWarmHost(folder, silentLog())
-      const wish = await readFolder()
-      const { items } = await host.warm.plan(wish, AbortSignal.timeout(30_000))
+      await using host = await openWarmHost(tempDir, silentLog())
+      const warmRequest = await buildRequest()
+      const { items } = await host.warm.plan(warmRequest, AbortSignal.timeout(30_000))
       plan = items.filter(({ outcome }) => outcome === 'fetch').map(({ item }) => item)
       expect(origin.count('archive')).toBe(0)
-      const { id } = await host.jobs.start(host.warm.kind, wish)
+      const { id } = await host.jobs.start(host.warm.kind, warmRequest)
       for await (const _ of host.jobs.events(id, AbortSignal.timeout(60_000)));
-      const { items: brought } = await host.jobs.items(id, { limit: 100 })
-      expect(brought.map(({ item, outcome }) => `${item} ${outcome}`).sort()).toEqual(
+      const { items: fetched } = await host.jobs.items(id, { limit: 100 })
+      expect(fetched.map(({ item, outcome }) => `${item} ${outcome}`).sort()).toEqual(
         expected.items.map((item) => `${item} done`).sort(),
       )
-      // What modules call that are not here cannot be told; all else is told as it comes.
+      // The plan cannot know the dependencies of uncached modules, so it is a subset of the fetched items.
       expect(expected.items).toEqual(expect.arrayContaining([...plan]))
       expect(plan).toContain(`${HOST}/acme/widget 2.0.0 ${CURRENT_PLATFORM}`)
-      const again = await host.warm.plan(wish, AbortSignal.timeout(30_000))
+      const again = await host.warm.plan(warmRequest, AbortSignal.timeout(30_000))
       expect(again.items.map(({ item, outcome }) => `${item} ${outcome}`).sort()).toEqual(
         expected.items.map((item) => `${item} held`).sort(),
       )
     }
     await origin.stop()
-    await using mirror = await startMirror({ origin, folder })
+    await using mirror = await startMirror({ origin, folder: tempDir })
     await using workspace = await createModuleWorkspace(mirror, {})
     await write(workspace.dir)
     await init(workspace, mirror)
@@ -179,10 +177,10 @@ describe.runIf(ready)('a configuration that was warmed', () => {
       ['near', 'near.far', 'net', 'net.base', 'net.base.inner', 'part', 'part.other', 'part.other.net'].sort(),
     )
 
-    // The lock file that this made is all of a request that brings the same providers.
+    // The resulting lock file alone selects the same providers.
     const lockFile = await readFile(join(workspace.dir, '.terraform.lock.hcl'), 'utf8')
     await mirror[Symbol.asyncDispose]()
-    await using host = await openWarmHost(folder, silentLog())
+    await using host = await openWarmHost(tempDir, silentLog())
     const { id } = await host.jobs.start(
       host.warm.kind,
       request({ lockFiles: [lockFile], platforms: [CURRENT_PLATFORM] }),

@@ -57,7 +57,7 @@ test.skipIf(missing)(
   },
 )
 
-test("a tfr:/// module is also warmed from the registry of the unit's client, which need not have it", async () => {
+test('warm --for tofu also fetches a tfr:/// module from the OpenTofu registry, if it exists there', async () => {
   const [terraform, tofu] = ['registry.terraform.io', 'registry.opentofu.org'] as const
   await using origin = await startOrigin({ hosts: [terraform, tofu] })
   const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# net\n') })))
@@ -65,12 +65,12 @@ test("a tfr:/// module is also warmed from the registry of the unit's client, wh
     origin.page(host, '/net.zip', { status: 200, headers: {}, body })
     origin.publishModule({ module: `${host}/acme/net/aws`, version: '1.0.0', location: `https://${host}/net.zip` })
   }
-  await using folder = await makeTempFolder()
-  await writeFile(join(folder.path, 'terragrunt.hcl'), unit(''))
+  await using tempDir = await makeTempFolder()
+  await writeFile(join(tempDir.path, 'terragrunt.hcl'), unit(''))
   for (const host of [terraform, tofu]) {
     publish(host)
     await using mirror = await startMirror({ origin })
-    expect(await operate(mirror, 'warm', folder.path, '--strict', '--for', 'tofu')).toMatchObject({ code: 0 })
+    expect(await operate(mirror, 'warm', tempDir.path, '--strict', '--for', 'tofu')).toMatchObject({ code: 0 })
     const { stdout } = await operate(mirror, 'list', '--modules')
     expect([terraform, tofu].map((each) => stdout.includes(`${each}/acme/net/aws`))).toEqual([true, host === tofu])
   }

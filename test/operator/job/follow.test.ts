@@ -37,8 +37,8 @@ async function follow(
   return events
 }
 
-describe('following a job', () => {
-  test('tells what happens up to its final state, and no further', async () => {
+describe('streamJobEvents', () => {
+  test("yields a job's events up to its final state, and then stops", async () => {
     api.route('GET jobs/job-1/events', async function* () {
       yield running
       yield item
@@ -49,7 +49,7 @@ describe('following a job', () => {
     expect(lost).toEqual([])
   })
 
-  test('goes on where a stream ends, and says nothing of one break', async () => {
+  test('reconnects after a single disconnect without reporting an outage', async () => {
     let streams = 0
     api.route('GET jobs/job-1/events', async function* () {
       streams += 1
@@ -60,22 +60,22 @@ describe('following a job', () => {
     expect([streams, lost]).toEqual([2, []])
   })
 
-  test('that was started just now goes on through a restart before its first event, also behind a reverse proxy', async () => {
-    let refused = 0
+  test('retries 502 and 503 before the first event only if the job was just started', async () => {
+    let rejections = 0
     api.route('GET jobs/job-1/events', () => {
-      refused += 1
-      if (refused === 1) return { status: 502, body: '<html>Bad Gateway</html>' }
-      if (refused < 3) return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
+      rejections += 1
+      if (rejections === 1) return { status: 502, body: '<html>Bad Gateway</html>' }
+      if (rejections < 3) return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
       return (async function* () {
         yield done
       })()
     })
     expect(await follow({ isStarted: true })).toEqual([done])
-    refused = 1
+    rejections = 1
     await expect(follow()).rejects.toThrow('the mirror is stopping')
   })
 
-  test('goes on through a restart of the mirror, and says once that it is away', async () => {
+  test('reconnects after a mirror restart, and reports the outage once', async () => {
     let streams = 0
     const stream = async function* () {
       streams += 1
@@ -83,10 +83,10 @@ describe('following a job', () => {
       if (streams === 1) throw new Error('the connection is cut in the middle')
       yield done
     }
-    let refused = 0
+    let rejections = 0
     api.route('GET jobs/job-1/events', () => {
-      if (streams === 1 && refused < 2) {
-        refused += 1
+      if (streams === 1 && rejections < 2) {
+        rejections += 1
         return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
       }
       return stream()
@@ -95,7 +95,7 @@ describe('following a job', () => {
     expect(lost).toEqual([expect.stringContaining('the mirror is stopping')])
   })
 
-  test('gives up after an outage that is too long, and says how to go on', async () => {
+  test('gives up after a long outage, and explains how to resume watching the job', async () => {
     let streams = 0
     api.route('GET jobs/job-1/events', () => {
       streams += 1
@@ -111,15 +111,15 @@ describe('following a job', () => {
   })
 
   test.each([
-    ['a job that is not there', 404, 'ITEM_NOT_FOUND'],
-    ['a mirror that is stopping when it begins', 503, 'SHUTTING_DOWN'],
-  ])('%s ends it at once', async (_name, status, code) => {
+    ['an unknown job', 404, 'ITEM_NOT_FOUND'],
+    ['a mirror that is stopping at the first connection', 503, 'SHUTTING_DOWN'],
+  ])('fails without a retry for %s', async (_name, status, code) => {
     api.route('GET jobs/job-1/events', () => ({ status, body: problem(code, 'no') }))
     await expect(follow()).rejects.toThrow(code)
     expect(api.seen).toHaveLength(1)
   })
 
-  test('a job that is gone when the mirror is back ends it', async () => {
+  test('fails if the job no longer exists after a reconnect', async () => {
     let streams = 0
     api.route('GET jobs/job-1/events', () => {
       streams += 1
@@ -131,7 +131,7 @@ describe('following a job', () => {
     await expect(follow()).rejects.toThrow('no such job')
   })
 
-  test('leaves when it is told to, in the midst of a silent stream and of a pause', async () => {
+  test('stops when its signal aborts while the event stream is idle', async () => {
     api.route('GET jobs/job-1/events', async function* () {
       yield running
       await new Promise(() => undefined)

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { ProgressLines } from '../../../src/operator/job/progress-lines.ts'
 import { badItem, job } from '../samples.ts'
 
-/** Shows a job for so many seconds, with ten states a second. */
+/** Simulates a job of this many seconds, with ten updates per second. */
 function show(seconds: number): { lines: string[]; display: ProgressLines } {
   let now = 0
   const lines: string[] = []
@@ -17,26 +17,26 @@ function show(seconds: number): { lines: string[]; display: ProgressLines } {
   return { lines, display }
 }
 
-test('there is not more than one line a second, and at least one in ten', () => {
+test('progress lines are printed at most once a second, and at least every ten seconds', () => {
   expect(show(5).lines).toHaveLength(5)
   const { lines } = show(3600)
   expect(lines.length).toBeGreaterThanOrEqual(360)
   expect(lines.length).toBeLessThan(400)
 })
 
-test('a line tells items, bytes, rate and the time that is left', () => {
+test('a progress line shows items, bytes, rate and time left', () => {
   const { lines } = show(20)
   expect(lines[4]).toBe('warm: 5 of 20 items, 5 MB of 20 MB, 1 MB/s, 15 s left')
 })
 
-test('failures and repairs are shown at once, once, with their reason', () => {
+test('each failed or repaired item is printed immediately and only once, with its reason', () => {
   const { lines, display } = show(0)
   display.item(badItem())
   display.item(badItem())
   display.item(badItem({ item: 'x', outcome: null }))
   display.item(badItem({ item: 'x', outcome: 'held' }))
-  const { reason: _, ...well } = badItem({ item: 'y', outcome: 'done' })
-  display.item(well)
+  const { reason: _, ...succeeded } = badItem({ item: 'y', outcome: 'done' })
+  display.item(succeeded)
   display.item({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
   expect(lines).toEqual([
     'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)',
@@ -44,7 +44,7 @@ test('failures and repairs are shown at once, once, with their reason', () => {
   ])
 })
 
-test('a job that has not begun waits', () => {
+test('a queued job is shown as waiting for other jobs', () => {
   const lines: string[] = []
   let now = 0
   const display = new ProgressLines(
@@ -56,7 +56,7 @@ test('a job that has not begun waits', () => {
   expect(lines).toEqual(['warm: waiting for other jobs to finish'])
 })
 
-test('while nothing happens, a line in ten seconds is enough', () => {
+test('an unchanged progress line is repeated only every ten seconds', () => {
   const lines: string[] = []
   let now = 0
   const display = new ProgressLines(

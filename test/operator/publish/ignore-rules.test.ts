@@ -44,7 +44,7 @@ test.each([
   expect([...excluded, ...kept].filter(terraformignoreMatcher(text))).toEqual(excluded)
 })
 
-test('a .terraformignore excludes every name that it spells out, and names an invalid line', () => {
+test('a .terraformignore matches any escaped literal name, and reports the line of an invalid pattern', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme-ascii', minLength: 1 }), (text) => {
       const name = `${text.replaceAll('/', '')}x`

@@ -34,7 +34,7 @@ test.each<[string, Files?]>([
   [locals('a = "@/#{yamldecode(file("@/a.yaml")).path}"'), { 'a.yaml': 'path: dist' }],
   [resource('for_each = { dist = 1 }; input = "@/#{each.key}"')],
   ['module "m" {;source = "./m";a = path.module;b = "dist";}', { 'm/a.tf': locals('a = "#{var.a}/#{var.b}"') }],
-])('a word names a directory if it may become part of a path: %s', async (main, files = {}) => {
+])('a string counts as a reference to a directory if it can become part of a path: %s', async (main, files = {}) => {
   expect(await usedBy(main, files)).toEqual(['dist'])
 })
 
@@ -50,11 +50,11 @@ test.each<[string, Files]>([
   [running('make -C @ -j2 build && make -C dist'), {}],
   [running('docker build @'), { Dockerfile: 'COPY package.json dist /', 'package.json': '{ "main": "build/app" }' }],
   [running('cd @ && make zip && dist/app'), { Makefile: 'lint:\n\tbuild/app' }],
-])('a tool that the module runs needs what it reads, but not what it builds: %s', async (main, files) => {
+])("a build command's inputs count as used by the module, but its outputs do not: %s", async (main, files) => {
   expect(await usedBy(main, files)).toEqual(['dist'])
 })
 
-test('a file that .terraformignore leaves out gets a warning if the module names it, even with --strict', async () => {
+test('publish only warns if the module refers to a file in .terraformignore, even with --strict', async () => {
   const files = { '.terraformignore': 'dist/\ndocs/', 'dist/app': '', 'docs/a.md': '' }
   expect(await releaseOf({ ...files, 'main.tf': running('cd @ && dist/app') }, true)).toMatchObject({
     errors: [],
@@ -62,16 +62,16 @@ test('a file that .terraformignore leaves out gets a warning if the module names
   })
 })
 
-test('documentation in a used directory names no files', async () => {
+test('paths that appear only in a README do not count as used by the module', async () => {
   expect(await usedBy(locals('a = "@/fn"'), { 'fn/README.md': 'build/app', 'fn/run': 'dist/app' })).toEqual(['dist'])
 })
 
-test('a tool may read a damaged file beside the file that it is given', async () => {
+test('an LFS pointer blocks publishing if it is next to a file that the module passes to a tool', async () => {
   const files = { 'play/site.yml': '', 'play/dist/app': 'version https://git-lfs.github.com/spec/v1\n' }
   expect(await usedBy(running('ansible-playbook @/play/site.yml'), { ...files, '.gitignore': '' })).toEqual(['dist'])
 })
 
-test('--strict offers only --include for a file that the module may use', async () => {
+test('publish --strict suggests only --include for an ignored file that the module may use', async () => {
   const errors = await errorsOf({ 'main.tf': locals('a = "@/a"'), '.gitignore': 'a', a: '' }, true)
   expect(errors.join().match(/--\w+ '\/a'/g)).toEqual(["--include '/a'"])
 })

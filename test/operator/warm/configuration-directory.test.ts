@@ -8,20 +8,21 @@ import { request } from '../../server/operations/warm/warm-fixture.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 import { callsOf, type Files, interpolated, problemsOf } from '../../terraform/hcl/read-needs.ts'
 
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let tempDir: Awaited<ReturnType<typeof makeTempFolder>>
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
+  tempDir = await makeTempFolder()
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => tempDir[Symbol.asyncDispose]())
 
-const call = (source: string, name = 'm') => `module "${name}" {\n  source = "${source}"\n}\n`
-const wrong = (reason: string) => expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) })
+const moduleBlock = (source: string, name = 'm') => `module "${name}" {\n  source = "${source}"\n}\n`
+const usageError = (reason: string) =>
+  expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) })
 
 /** A text that begins with `-> ` becomes a symbolic link. */
 async function write(files: Files): Promise<void> {
   for (const [name, text] of Object.entries(interpolated(files))) {
-    const path = join(folder.path, name)
+    const path = join(tempDir.path, name)
     await mkdir(dirname(path), { recursive: true })
     await (text.startsWith('-> ') ? symlink(text.slice(3), path) : writeFile(path, text))
   }
@@ -29,7 +30,7 @@ async function write(files: Files): Promise<void> {
 
 /** What is sent, and what the mirror finds in it. */
 async function read(path = '', options: Partial<Parameters<typeof readConfigurationDirectory>[1]> = {}) {
-  const sent = await readConfigurationDirectory(join(folder.path, path), {
+  const sent = await readConfigurationDirectory(join(tempDir.path, path), {
     recursive: true,
     exclude: [],
     environment: {},
@@ -46,22 +47,22 @@ async function read(path = '', options: Partial<Parameters<typeof readConfigurat
   }
 }
 
-describe('roots', () => {
+describe("warm's search for root modules", () => {
   const files = {
-    'main.tf': `${call('./modules/net')}# source = "./commented"\n`,
+    'main.tf': `${moduleBlock('./modules/net')}# source = "./commented"\n`,
     'commented/main.tf': '',
-    'examples/a/main.tf': call('../..') + call('../../locked', 'n') + call('../../stateful', 'o'),
+    'examples/a/main.tf': moduleBlock('../..') + moduleBlock('../../locked', 'n') + moduleBlock('../../stateful', 'o'),
     'locked/main.tf': '',
     'locked/.terraform.lock.hcl': '',
     'stateful/main.tf': 'terraform {\n  backend "s3" {}\n}\n',
     'modules/net/main.tf': '',
     '.github/setup/main.tofu': '',
     '.terraform/modules/x/main.tf': '',
-    'circle/a/main.tf': call('../b'),
-    'circle/b/main.tf': call('../a'),
+    'circle/a/main.tf': moduleBlock('../b'),
+    'circle/b/main.tf': moduleBlock('../a'),
   }
 
-  test('are all directories that no module block calls, and called ones in which init evidently runs', async () => {
+  test('finds directories that no module calls, and called ones that have a lock file or a backend', async () => {
     await write(files)
     const { roots, checkout } = await read()
     expect(roots).toEqual([
@@ -77,14 +78,14 @@ describe('roots', () => {
     expect(checkout?.optional?.toSorted()).toEqual(roots.slice(1))
   })
 
-  test('can be limited, but what they call is still read', async () => {
+  test('honors --no-recursive and --exclude, but still reads the modules that the roots call', async () => {
     await write(files)
     expect(await read('', { recursive: false })).toMatchObject({ roots: [''], problems: [] })
     const exclude = ['a', './circle/**', 'modules/', '.github', '{locked,stateful}']
     expect(await read('', { exclude })).toMatchObject({ roots: ['', 'commented'], problems: [] })
   })
 
-  test('below a directory without configuration all decide the exit code, but Terragrunt files only if they are alone', async () => {
+  test('treats Terragrunt units as optional only if there is also plain Terraform configuration', async () => {
     await write({
       'units/terragrunt.hcl': '',
       'units/a/terragrunt.hcl': 'include {\n  path = find_in_parent_folders()\n}\n',
@@ -101,26 +102,26 @@ describe('roots', () => {
     ])
   })
 
-  test('that do not fit into one request are reported, and the others are sent', async () => {
+  test('reports root modules that exceed the request size limit, and sends the others', async () => {
     const large = Object.fromEntries(Array.from({ length: 31 }, (_, n) => [`large/${n}.tf`, `#${'x'.repeat(999_000)}`]))
     await write({ 'main.tf': '', 'huge.tf': '#'.repeat(1_000_001), ...large })
     expect(await read()).toMatchObject({ configuration: { 'main.tf': '' }, roots: [''], skipped: ['huge.tf', 'large'] })
-    await expect(read('large')).rejects.toThrow(wrong('more than 10000 configuration files or 30 MB'))
+    await expect(read('large')).rejects.toThrow(usageError('more than 10000 configuration files or 30 MB'))
   })
 
-  test('must exist', async () => {
-    await expect(read('no')).rejects.toThrow(wrong('does not exist'))
+  test('rejects a path that is missing, is a file, or has no Terraform configuration', async () => {
+    await expect(read('no')).rejects.toThrow(usageError('does not exist'))
     await write({ file: '' })
-    await expect(read('file')).rejects.toThrow(wrong('is not a directory'))
-    await expect(read()).rejects.toThrow(wrong('has no Terraform configuration'))
+    await expect(read('file')).rejects.toThrow(usageError('is not a directory'))
+    await expect(read()).rejects.toThrow(usageError('has no Terraform configuration'))
   })
 })
 
-test('local modules outside the directory are sent, also where an expression names them', async () => {
+test('warm sends local modules outside the directory, even if their source is an expression', async () => {
   await write({
-    'envs/prod/main.tf': `locals {\n  base = "../../modules"\n}\n${call('#{local.base}/far')}`,
+    'envs/prod/main.tf': `locals {\n  base = "../../modules"\n}\n${moduleBlock('#{local.base}/far')}`,
     'envs/prod/terraform.tfstate': 'secret',
-    'modules/far/main.tf': call('a/b/c'),
+    'modules/far/main.tf': moduleBlock('a/b/c'),
     'modules/other/main.tf': '',
   })
   const { configuration, calls, checkout } = await read('envs/prod')
@@ -131,9 +132,9 @@ test('local modules outside the directory are sent, also where an expression nam
   ])
 })
 
-test('of variable files, only the values that sources need are sent', async () => {
+test('warm sends only the tfvars values that module sources need', async () => {
   await write({
-    'main.tf': call('#{var.net.source}') + call('#{var.other}', 'n'),
+    'main.tf': moduleBlock('#{var.net.source}') + moduleBlock('#{var.other}', 'n'),
     'terraform.tfvars': 'password = "hush"\nnet = { source = "old" }\n',
     'z.auto.tfvars.json':
       '{"net": {"source": "a/$#{b}/c", "key": "hush", "users": [{"key": "hush"}]}, "token": "hush"}',
@@ -143,9 +144,9 @@ test('of variable files, only the values that sources need are sent', async () =
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
-test('a file for -var-file is reported if it sets a variable that a source needs, until --env gives the value', async () => {
+test('warm reports a -var-file that affects a module source, unless --env supplies the value', async () => {
   await write({
-    'main.tf': `variable "v" {\n  default = "a"\n}\n${call('a/b/#{var.v}')}`,
+    'main.tf': `variable "v" {\n  default = "a"\n}\n${moduleBlock('a/b/#{var.v}')}`,
     'prod.tfvars': 'password = "planted"\nv = "b"',
     'env/test.tfvars.json': '{"v": "c"}',
     'other.tfvars': 'password = "planted"',
@@ -159,11 +160,11 @@ test('a file for -var-file is reported if it sets a variable that a source needs
     expect(await read('', { environment })).toMatchObject({ skipped: [], calls: ['a/b/b'] })
 })
 
-test('the variable files of a module that a Terragrunt unit names count', async () => {
+test("warm reads the tfvars files of a Terragrunt unit's source module", async () => {
   await write({
     '.git/config': '',
     'live/terragrunt.hcl': 'terraform {\n  source = "../net"\n}\n',
-    'net/main.tf': `variable "from" {\n  default = "wrong/default/aws"\n}\n${call('#{var.from}')}`,
+    'net/main.tf': `variable "from" {\n  default = "wrong/default/aws"\n}\n${moduleBlock('#{var.from}')}`,
     'net/terraform.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
   })
   const { configuration, calls, problems } = await read('live')
@@ -171,13 +172,13 @@ test('the variable files of a module that a Terragrunt unit names count', async 
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
-test('of the variable files that Terragrunt files name, only the values that decide what is installed are sent', async () => {
+test("warm sends only those values from Terragrunt's variable files that affect what is installed", async () => {
   await write({
     '.git/config': '',
     'stage.tfvars.json': '{"stage": "test", "token": "hush"}',
     'pins.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
     'secrets.yaml': 'token: hush',
-    'live/main.tf': `variable "from" {}\n${call('#{var.from}')}`,
+    'live/main.tf': `variable "from" {}\n${moduleBlock('#{var.from}')}`,
     'live/terragrunt.hcl': `locals {
       settings = jsondecode(read_tfvars_file("../stage.tfvars.json"))
       secrets  = yamldecode(file("../secrets.yaml"))
@@ -208,32 +209,32 @@ test('of the variable files that Terragrunt files name, only the values that dec
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
-test('a directory that a Terragrunt unit copies over its remote module and calls is sent, and is no root', async () => {
+test("a Terragrunt unit's local submodule is sent, but is not treated as a root module", async () => {
   await write({
     'terragrunt.hcl': 'terraform {\n  source = "github.com/a/b"\n}\n',
-    'more.tf': call('./extra'),
-    'extra/main.tf': call('a/b/c'),
+    'more.tf': moduleBlock('./extra'),
+    'extra/main.tf': moduleBlock('a/b/c'),
   })
   expect(await read()).toMatchObject({ roots: [''], problems: [] })
   expect((await read('', { recursive: false })).configuration).toHaveProperty(['extra/main.tf'])
 })
 
-test.runIf(process.platform === 'linux')(
-  'a file that is listed but cannot be opened by its name is reported',
-  async () => {
-    await write({ 'main.tf': call('a/b/c') })
-    await writeFile(Buffer.concat([Buffer.from(`${folder.path}/`), Buffer.from('é.tf', 'latin1')]), call('d/e/f', 'n'))
-    expect((await read()).skipped).toEqual(['\uFFFD.tf'])
-  },
-)
+test.runIf(process.platform === 'linux')('warm reports a .tf file whose name is not valid UTF-8', async () => {
+  await write({ 'main.tf': moduleBlock('a/b/c') })
+  await writeFile(
+    Buffer.concat([Buffer.from(`${tempDir.path}/`), Buffer.from('é.tf', 'latin1')]),
+    moduleBlock('d/e/f', 'n'),
+  )
+  expect((await read()).skipped).toEqual(['\uFFFD.tf'])
+})
 
-test('without a work tree, .hcl files are sent only from the Terragrunt project around the directory', async () => {
+test('outside a git work tree, warm sends .hcl files only from the enclosing Terragrunt project', async () => {
   await write({
     'vault/agent.hcl': 'token = "hush"\n',
     'project/root.hcl': '',
     'project/common/net.hcl': 'terraform {\n  source = "tfr:///a/b/c?version=1.0.0"\n}\n',
     'project/live/terragrunt.hcl': 'include "net" {\n  path = "../common/net.hcl"\n}\n',
-    'project/live/other/main.tf': call('#{file("../../../vault/agent.hcl")}'),
+    'project/live/other/main.tf': moduleBlock('#{file("../../../vault/agent.hcl")}'),
   })
   const { configuration, skipped } = await read('project/live')
   expect(configuration['../common/net.hcl']).toContain('tfr:')
@@ -244,23 +245,23 @@ test('without a work tree, .hcl files are sent only from the Terragrunt project 
 describe('symbolic links', () => {
   const files = {
     'repo/live/file.tf': '-> ../common/file.in',
-    'repo/live/main.tf': call('./module', 'n'),
+    'repo/live/main.tf': moduleBlock('./module', 'n'),
     'repo/live/module': '-> ../modules/net',
     'repo/live/region': '-> ../regions/north',
     'repo/live/loop': '-> ..',
-    'repo/common/file.in': call('linked/file/aws'),
-    'repo/modules/net/main.tf': call('../base'),
-    'repo/modules/base/main.tf': call('beside/target/aws'),
-    'repo/regions/north/main.tf': call('linked/root/aws'),
+    'repo/common/file.in': moduleBlock('linked/file/aws'),
+    'repo/modules/net/main.tf': moduleBlock('../base'),
+    'repo/modules/base/main.tf': moduleBlock('beside/target/aws'),
+    'repo/regions/north/main.tf': moduleBlock('linked/root/aws'),
   }
 
-  test('are followed inside the git work tree, and a linked module calls relative to its target', async () => {
+  test("warm follows symlinks inside the git work tree, and resolves calls from the link's target", async () => {
     await write({ ...files, 'repo/.git/config': '' })
     const { calls, skipped } = await read('repo/live')
     expect([calls.sort(), skipped]).toEqual([['beside/target/aws', 'linked/file/aws', 'linked/root/aws'], []])
   })
 
-  test('that lead outside, into .git or nowhere are reported, and so are other files outside', async () => {
+  test('warm reports and skips broken links, links into .git, and files outside the work tree', async () => {
     await write({
       'repo/.git/config': 'hush',
       'outside/secret': 'hush',
@@ -268,7 +269,7 @@ describe('symbolic links', () => {
       'repo/b.tf': '-> .git/config',
       'repo/c.tf': '-> nowhere',
       'repo/d': '-> ../outside',
-      'repo/main.tf': call('#{file("../outside/secret")}') + call('#{file("d/secret")}', 'n'),
+      'repo/main.tf': moduleBlock('#{file("../outside/secret")}') + moduleBlock('#{file("d/secret")}', 'n'),
     })
     const { configuration, skipped } = await read('repo')
     expect(skipped).toEqual(['../outside/secret', 'a.tf', 'b.tf', 'c.tf', 'd', 'd/secret'])
@@ -276,7 +277,7 @@ describe('symbolic links', () => {
   })
 })
 
-test('a Terragrunt unit brings the files above the directory that decide what it installs, and no others', async () => {
+test('warm sends only those files above a Terragrunt unit that affect what it installs', async () => {
   await write({
     '.git/config': '',
     'versions.yaml': 'net: v1',
@@ -308,9 +309,9 @@ test('a Terragrunt unit brings the files above the directory that decide what it
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
-describe('a variable of a Terragrunt unit', () => {
+describe('the variables of a Terragrunt unit', () => {
   const common = {
-    'net/main.tf': `variable "v" {\n  default = "default"\n}\n${call('a/b/#{var.v}')}`,
+    'net/main.tf': `variable "v" {\n  default = "default"\n}\n${moduleBlock('a/b/#{var.v}')}`,
   }
   const unit = (setting: string, rest = '') => ({
     'live/terragrunt.hcl': `terraform {\n  source = "../net"\n  ${setting}\n}\n${rest}\n`,
@@ -321,7 +322,7 @@ describe('a variable of a Terragrunt unit', () => {
     ['terraform.tfvars', { 'net/terraform.tfvars': 'v = "file"' }, ['a/b/default']],
     ['terraform.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/file']],
     ['x.*', { 'live/x.auto.tfvars': 'v = "file"', 'live/terraform.tfvars': '' }, []],
-  ])('does not come from a file that exclude_from_copy = %j leaves out of %j', async (pattern, files, calls) => {
+  ])('warm honors exclude_from_copy = %j for the variable files %j', async (pattern, files, calls) => {
     await write({ ...common, ...unit(`exclude_from_copy = ["${pattern}"]`), ...files })
     const problems = calls.length > 0 ? [] : [expect.stringContaining('exclude_from_copy')]
     expect(await read()).toMatchObject({ calls, problems })
@@ -336,12 +337,12 @@ describe('a variable of a Terragrunt unit', () => {
       [],
     ],
     ['nothing', unit(''), 'a/b/default', ['live/prod.tfvars']],
-  ])('in a file for %s is reported only if its use is unknown', async (_, files, source, skipped) => {
+  ])('warm reports a tfvars file used by %s only if its purpose is unknown', async (_, files, source, skipped) => {
     await write({ ...common, ...files, 'live/prod.tfvars': 'v = "file"' })
     expect(await read()).toMatchObject({ calls: [source], problems: [], skipped })
   })
 
-  test('from an unknown -var is replaced by -var in --env, and not by the weaker TF_VAR', async () => {
+  test('an unresolvable -var can be overridden by -var in --env, but not by TF_VAR', async () => {
     await write({
       ...common,
       ...unit('extra_arguments "a" {\ncommands = ["init"]\narguments = ["-var", "v=#{run_cmd("x")}"]\n}'),
@@ -356,7 +357,7 @@ describe('a variable of a Terragrunt unit', () => {
     })
   })
 
-  test('follows TG_FEATURE, and TG_SOURCE is reported', async () => {
+  test('warm honors TG_FEATURE, and reports TG_SOURCE as a problem', async () => {
     const feature = 'feature "on" {\n  default = false\n}\ninputs = { v = feature.on.value == true ? "on" : "off" }'
     await write({ ...common, ...unit('', feature) })
     expect(await read('', { environment: { TG_FEATURE: 'other=1,on=true', TG_SOURCE: '../other' } })).toMatchObject({

@@ -16,7 +16,7 @@ const UNKNOWN = call('var.source')
 const UNPUBLISHED = call('"registry.example.test/acme/nothing/aws"')
 const LARGE = '#'.repeat(1_000_001)
 
-/** Scripts that warm and then export rely on this: the second release failed and succeeded for the same directories. */
+/** Scripts that warm and then export rely on these exit codes, which are the same as in the second release. */
 test.each<[string, number, Files]>([
   ['an unknown source', 1, { 'main.tf': UNKNOWN }],
   ['an unknown version', 1, { 'main.tf': call('"a/b/c"', 'version = var.version') }],
@@ -32,7 +32,7 @@ test.each<[string, number, Files]>([
   ['a broken link', 0, { 'main.tf': '', 'link.tf': '-> nothing' }],
   ['an unknown source of a unit', 0, { 'a/terragrunt.hcl': unit('run_cmd("x")'), 'm/main.tf': '' }],
   ['an unknown source in a registry module', 0, { 'main.tf': call('"registry.example.test/acme/net/aws"') }],
-  ['a circle', 0, { 'main.tf': call('"./m"'), 'm/main.tf': call('"../"') }],
+  ['a cycle of module calls', 0, { 'main.tf': call('"./m"'), 'm/main.tf': call('"../"') }],
 ])('warm reports %s, and exits with %i without --strict', async (_, code, files) => {
   const job = await warm(files)
   expect([jobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
@@ -68,20 +68,20 @@ describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (direct
         'app/versions.tftpl': VERSIONS,
       },
     ],
-  ])('causes only warnings with %s', async (_, files) => {
+  ])('warm only warns if the parent Terragrunt directory has %s', async (_, files) => {
     const job = await warm(below(directory, { ...PARENT, ...files }))
     expect([jobExitCode(job), job.coverage?.notCovered]).toEqual([0, []])
     expect(job.coverage?.warnings?.length).toBeGreaterThan(0)
   })
 
-  test('still fails during an outage', async () => {
+  test('warm still fails during an origin outage', async () => {
     const parts = createWarm()
     const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
     parts.providersUpstream.openArchive = () => Promise.reject(new MirrorError('UPSTREAM_UNREACHABLE', 'down', fields))
     expect(jobExitCode(await warm(below(directory, { ...PARENT, ...lock('1.0.0') }), parts))).toBe(1)
   })
 
-  test('still gets its locked version, in case init runs there', async () => {
+  test("warm still fetches the parent directory's locked version, in case init runs there", async () => {
     expect((await warm(below(directory, { ...PARENT, ...lock('1.0.0') }))).outcomes.done).toBe(2)
   })
 
@@ -89,7 +89,7 @@ describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (direct
     ['it has resources of its own', { 'main.tf': 'resource "terraform_data" "a" {}' }],
     ['it has outputs for other units', { 'outputs.tf': 'output "a" {\n  value = 1\n}\n' }],
     ['a unit needs the same version', below('app', lock('0.1.0'))],
-  ])('still fails over a withdrawn version if %s', async (_, files) => {
+  ])("warm still fails over the parent directory's withdrawn version if %s", async (_, files) => {
     const job = await warm(below(directory, { ...PARENT, ...lock('0.1.0'), ...files }))
     expect(jobExitCode(job)).toBe(1)
     expect(job.coverage?.notCovered).toContainEqual(expect.objectContaining({ item: `${WIDGET} 0.1.0 linux_amd64` }))
@@ -97,15 +97,15 @@ describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (direct
 })
 
 async function warm(files: Files, parts = createWarm()): Promise<Job> {
-  await using folder = await makeTempFolder()
+  await using tempDir = await makeTempFolder()
   for (const [name, text] of Object.entries(files)) {
-    const path = join(folder.path, name)
+    const path = join(tempDir.path, name)
     await mkdir(dirname(path), { recursive: true })
     await (text.startsWith('-> ') ? symlink(text.slice(3), path) : writeFile(path, text))
   }
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': UNKNOWN })
   for (const version of ['1.0.0', '1.1.0']) await parts.providersUpstream.publish('acme/widget', version)
-  const lists = { words: [folder.path], module: [], lockFile: [], fromFile: [], platform: [] }
+  const lists = { args: [tempDir.path], module: [], lockFile: [], fromFile: [], platform: [] }
   const request = await readWarmRequest({ ...lists, for: ['terraform'], followModules: true, dryRun: false })
   return Job.parse((await warmed(parts, request)).job)
 }

@@ -14,7 +14,7 @@ export interface Transfer {
   readonly promised: readonly Use[]
 }
 
-/** What an import said, besides its list of items. */
+/** What an import reported, besides its list of items. */
 interface Notices {
   readonly changes: readonly string[]
   readonly gaps: readonly string[]
@@ -111,7 +111,7 @@ export class AirGap {
     else this.#journal.violate(`${name} gets another commit without notice`)
   }
 
-  /** Something newer from another transfer may be in the way, if an import said so. The file itself has no excuse. */
+  /** A newer item from another transfer may break the root, if an import announced it. The export alone must work. */
   async #checkPromise({ file }: Transfer, attempt: Attempt, { changes }: Notices): Promise<void> {
     const { use, error } = attempt
     if (error === undefined) return this.#journal.count('promise is kept')

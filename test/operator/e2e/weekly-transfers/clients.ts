@@ -11,13 +11,13 @@ import type { Root, Use } from './teams.ts'
 
 export interface Attempt {
   readonly use: Use
-  /** What the client said, if it failed. */
+  /** The client's error output, if it failed. */
   readonly error: string | undefined
   /** Identifies the commit of the git module that the root calls. */
   readonly serial: string | undefined
 }
 
-/** Initializes each root in a fresh checkout. For another platform, `providers lock` selects and downloads the providers. */
+/** Initializes each root in a fresh checkout. For other platforms, `providers lock` selects and downloads providers. */
 export async function initialize(mirror: TestMirror, uses: readonly Use[]): Promise<Attempt[]> {
   await using laptop = await connect(mirror)
   const limit = new ConcurrencyLimit(3)

@@ -10,9 +10,10 @@ import type { Random } from '../../../server/chaos/random.ts'
 
 export const PLATFORMS = [CURRENT_PLATFORM, 'windows_amd64', 'freebsd_amd64']
 
-/*
+/**
  * A root calls the registry module `net` or the repository `stack`. Those may call the registry module `label` or the
- * repository `base`. Each level has its own providers, so constraints never conflict: a root fails only if it lacks an item.
+ * repository `base`. Each level has its own providers, so constraints never conflict, and a root fails only if an item
+ * is missing.
  */
 export const PROVIDERS = ['cloud', 'dns', 'tls', 'time']
 export const MODULES = ['net', 'label']

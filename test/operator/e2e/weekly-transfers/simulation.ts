@@ -104,7 +104,7 @@ export class Simulation {
 
   async #passDays(days: number): Promise<void> {
     const { journal, internet } = this.#world
-    // Rarely enough for roots to follow a branch for a while. The odd period alternates between before and after a warm.
+    // Rare enough that roots follow a branch for a while. The odd period alternates between before and after a warm.
     if (++this.#halfWeeks % 17 === 10) journal.record('branch is deleted', await internet.deleteFeature())
     for (const event of [this.#drawEvent(), this.#drawEvent()]) {
       const details = await EVENTS[event](this.#world)

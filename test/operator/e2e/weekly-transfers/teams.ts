@@ -11,7 +11,7 @@ export interface Team {
   readonly client: Client
   readonly platforms: string[]
   roots: Root[]
-  /** In a row. */
+  /** Consecutive failures. */
   failedWarms: number
   /** The items of its pin set. */
   pinned: readonly string[]

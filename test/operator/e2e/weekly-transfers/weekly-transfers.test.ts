@@ -12,7 +12,7 @@ const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 52 : 6
 const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
 
-/** A run without one of these proves too little. If a change to the simulation loses one in the short run, try other seeds. */
+/** Every run must include these events. If a change to the simulation loses one in the short run, try other seeds. */
 const EXPECTED = [
   ...Object.keys(EVENTS),
   ...[...ROOT_KINDS, 'Terraform', 'OpenTofu'].map((trait) => `${trait} still works`),
@@ -29,7 +29,7 @@ const EXPECTED = [
 ]
 
 test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
-  `in ${WEEKS} weeks, no transfer breaks a root without naming what it lacks (SEED=%i)`,
+  `in ${WEEKS} weeks of air-gap transfers, no import breaks a root module without a warning (SEED=%i)`,
   async (seed) => {
     const [random, journal] = [createRandom(seed), new Journal()]
     vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true })
