@@ -45,7 +45,7 @@ export type TokenRefusal =
   | { readonly refusal: 'expired'; readonly name: string; readonly expires: number }
   | { readonly refusal: 'wrong' | 'expired'; readonly name?: string; readonly error: Error }
 
-/** As `Identities.decide`. Returns undefined if there are no identities. */
+/** Delegates to `JwtVerifier`. Returns undefined if there are no identities. */
 type VerifyJwt = (token: string, requiredIdentity?: string) => Promise<Decision | undefined> | undefined
 
 const authenticated = new WeakMap<IncomingMessage, Operator>()

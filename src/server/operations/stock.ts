@@ -6,7 +6,6 @@ import type { ListPage } from '../cache/list-page.ts'
 import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
 import type { Kind, Rows, UsageOf } from './kinds/kind.ts'
 
-/** Selects rows, as `ItemQuery` does. */
 export type StockQuery = Omit<ItemQuery, 'kind'>
 
 /** A page of what the bucket of a fleet had at `indexedAt`. */

@@ -12,20 +12,20 @@ const ICON = `data:image/svg+xml,${encodeURIComponent(
   `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><path fill="#0b6b4f" d="${SHIELD}"/><path fill="none" stroke="#fff" stroke-width="3" d="${TICK}"/></svg>`,
 )}`
 
-/** The parts of a page. `style` and `script` are added to the common ones without escaping, so they must be constants. */
+/** `style` and `script` are appended to the shared ones without escaping, so they must be constants. */
 export interface Frame {
   readonly title: string
   readonly header: Markup
   readonly main: Markup
   readonly footer?: Markup
-  /** Default: `CONTENT_STYLE`. */
+  /** Default: `CONTENT_PAGE_CSS`. */
   readonly style?: string
   readonly script?: string
   /** What the page may request from its own origin. Default: nothing. */
   readonly allows?: readonly ('forms' | 'images' | 'fetch')[]
 }
 
-/** Renders a whole page. Style and script are inline, so that pages for visitors who are not signed in have them too. */
+/** Renders a whole page. Style and script are inline, so that visitors who are not signed in get them too. */
 export function renderFrame({ title, header, main, footer, allows = [], ...own }: Frame): HtmlPage {
   const style = STYLE + (own.style ?? CONTENT_STYLE)
   const script = `${SCRIPT};${own.script ?? ''}`

@@ -30,7 +30,6 @@ const SYSTEMS = [
   { value: 'pod', label: 'Kubernetes' },
 ] as const
 
-/** The choice of the CI system, and of the credentials of its jobs. */
 export const JOB_CHOICE: Choice = { name: 'job', legend: 'Where the job runs', options: SYSTEMS }
 export const CREDENTIALS_CHOICE: Choice = {
   name: 'credentials',
@@ -42,25 +41,25 @@ export const CREDENTIALS_CHOICE: Choice = {
 }
 
 /** The set-up of a CI job that needs no credentials. */
-export function jobSection(subject: JobSubject): Markup {
+export function jobSection(options: JobSubject): Markup {
   return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
 ${CLIENTS.map(
   ({ value, label }) =>
-    html`<div data-client="${value}">${codeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, subject) })}</div>`,
+    html`<div data-client="${value}">${codeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, options) })}</div>`,
 )}`)
 }
 
 /** Jobs with credentials, for each CI system. JWTs are offered only if the mirror has identities. */
-export function authenticatedJobSection(subject: JobSubject): Markup {
-  const { identities, baseUrl, hasOwnAuthority } = subject
+export function authenticatedJobSection(options: JobSubject): Markup {
+  const { identities, baseUrl, hasOwnAuthority } = options
   const takesJwts = identities.length > 0
   // Audiences that differ may name other teams.
   const audience = findAudience(identities, baseUrl) ?? AUDIENCE_PLACEHOLDER
   return section(html`<p>This job uses the client and the setup that you chose above. It contains no secret, so you can commit it.</p>
 <div class="choices">${choiceButtons(JOB_CHOICE)}${takesJwts ? choiceButtons(CREDENTIALS_CHOICE) : ''}</div>
 ${takesJwts ? html`<p class="about" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>` : ''}
-${jobBlocks(subject, { kind: 'token' })}
-${takesJwts ? jobBlocks(subject, { kind: 'jwt', audience }) : ''}
+${jobBlocks(options, { kind: 'token' })}
+${takesJwts ? jobBlocks(options, { kind: 'jwt', audience }) : ''}
 ${hasOwnAuthority ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PLACEHOLDER}</code> with its path.</p>` : ''}`)
 }
 
@@ -74,12 +73,12 @@ ${content}
 </section>`
 }
 
-function jobBlocks(subject: JobSubject, credentials: JobCredentials): Markup[] {
+function jobBlocks(options: JobSubject, credentials: JobCredentials): Markup[] {
   return CLIENTS.flatMap(({ value: client, label: clientName }) =>
     FORMS.flatMap(({ value: form, direct }) =>
       SYSTEMS.map(({ value: system, label }) => {
         const code = formatJobConfiguration({
-          ...subject,
+          ...options,
           client,
           door: 'mirror',
           direct,

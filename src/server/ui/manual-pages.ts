@@ -10,10 +10,13 @@ import { renderPublicPage, type Site } from './public-frame.ts'
 /** Stands in for the mirror while relative links are resolved. */
 const BASE = 'https://manual.invalid/'
 const INDEX_IN_README = /\n## Documentation\r?\n(.*?)(?:\n## |$)/s
-/** The place before a relative URL in sanitized HTML. */
+/** Matches the text just before a relative URL in sanitized HTML. */
 const RELATIVE_URL = /(<(?:a|img) [^>]*?(?:href|src)=")(?!\w+:)(#?)/g
 
-/** Renders a Markdown file of the manual, or for `docs/` the index or the results for `?q=`. Undefined for any other path. */
+/**
+ * Renders a Markdown file of the manual. `docs/` is the index, or the search results with `?q=`. Returns undefined for
+ * any other path.
+ */
 export async function renderManual(manual: Manual, path: string, site: Site, url: URL): Promise<HtmlPage | undefined> {
   if (path === 'docs/') {
     const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_QUERY_LENGTH)
@@ -49,7 +52,7 @@ async function renderIndex(manual: Manual, { root }: Site): Promise<string> {
   return `<div class="prose contents">${linked}</div>`
 }
 
-/** Lets long names wrap at their dots. Gives each cell the title of its column, because a phone shows a row's cells one below the other. */
+/** Lets long names wrap at their dots. Labels each cell with its column title, because phones stack the cells. */
 function fitTables(content: string): string {
   return content.replaceAll(/<table.*?<\/table>/gs, (table) => {
     const labels = (table.match(/<th\b.*?<\/th>/gs) ?? []).map((title) => title.replaceAll(/<[^>]*>|"/g, ''))

@@ -10,9 +10,9 @@ const MAX_RESULTS = 20
 const EXCERPT_LENGTH = 240
 
 const SEARCHED = /^(?:README|docs\/[^/]+)\.md$/
-/** A flag keeps its dashes, so that `--strict` does not find "strictly". No word has a character that is special in a pattern. */
+/** A flag keeps its dashes, so that `--strict` does not find "strictly". Words contain no regex metacharacters. */
 const WORD = /--\w[\w-]*|[\p{L}\p{N}_]+/gu
-const FILLER = /^(?:an?|and|are|by|can|do|does|for|how|i|in|is|it|my|of|on|or|the|to|what|where|why|with)$/
+const STOP_WORD = /^(?:an?|and|are|by|can|do|does|for|how|i|in|is|it|my|of|on|or|the|to|what|where|why|with)$/
 const ENDING = /(?<=^[a-z]{4,})(?:ies|ing|e[sd]?|s|y)$/
 
 interface Entry extends Section {
@@ -28,12 +28,12 @@ export interface SearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'head
   readonly excerpt: readonly string[]
 }
 
-const turns = new ConcurrencyLimit(1)
+const searchLimit = new ConcurrencyLimit(1)
 const entriesByManual = new WeakMap<Manual, Promise<Entry[]>>()
 
 /** Finds sections of the pages for users, the best first. The first search reads the pages. */
 export async function searchManual(manual: Manual, query: string): Promise<SearchResult[]> {
-  const words = (query.toLowerCase().match(WORD) ?? []).filter((word) => !FILLER.test(word)).slice(0, MAX_TERMS)
+  const words = (query.toLowerCase().match(WORD) ?? []).filter((word) => !STOP_WORD.test(word)).slice(0, MAX_TERMS)
   if (words.length === 0) return []
   const patterns = words.map(toPattern)
   // The whole phrase counts as one more term, also as one word: "back up" finds "backup".
@@ -42,7 +42,7 @@ export async function searchManual(manual: Manual, query: string): Promise<Searc
   entriesByManual.set(manual, reading)
   const entries = await reading
   // One search in each turn of the event loop, so that many of them cannot hold up downloads and health checks.
-  await turns.run(() => setImmediate())
+  await searchLimit.run(() => setImmediate())
   const terms = patterns.map((source) => {
     const pattern = atWordStart(source)
     const sections = entries.filter(({ text }) => text.search(pattern) >= 0).length

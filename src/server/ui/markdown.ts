@@ -1,7 +1,7 @@
 import MarkdownIt from 'markdown-it'
 import { type HtmlOptions, sanitize } from './safe-html.ts'
 
-/** A table cell takes three. */
+/** A table cell takes three tokens. */
 const MAX_BLOCK_TOKENS = 100_000
 /** Characters. */
 const MAX_HTML_LENGTH = 1_000_000
@@ -27,8 +27,8 @@ export interface RenderedMarkdown {
 }
 
 /**
- * Renders Markdown and the harmless part of its HTML. The result is safe for any text, but the time is not bounded: text from
- * others belongs in `renderReadme`.
+ * Renders Markdown and its harmless HTML. The output is safe for any input, but the time is unbounded, so use
+ * `renderReadme` for untrusted text.
  * @throws RangeError if the result would be too large
  */
 export function renderMarkdown(text: string, options: HtmlOptions): RenderedMarkdown {

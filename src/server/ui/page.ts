@@ -22,7 +22,7 @@ export interface PageSubject extends Supply {
   readonly origins: readonly ServedOrigin[]
   /** Undefined if the visitor may not see it. */
   readonly usage: () => CacheUsage | undefined
-  /** The certificate that clients must trust (PEM), if the mirror made it itself. */
+  /** The CA certificate that clients must trust, if the mirror created it. */
   readonly authorityPem: () => string | undefined
   /** The JWTs that the mirror accepts. */
   readonly identities?: JobSubject['identities'] | undefined
@@ -49,50 +49,50 @@ export interface PageVisit {
 const OWN_STYLE = SETUP_STYLE + choiceStyle([CLIENT_CHOICE, FORM_CHOICE, SYSTEM_CHOICE, JOB_CHOICE, CREDENTIALS_CHOICE])
 
 /** Creates the renderer of the setup page. All input is escaped. */
-export function createPage(subject: PageSubject): (request: PageVisit) => HtmlPage {
+export function createPage(mirror: PageSubject): (request: PageVisit) => HtmlPage {
   return (visit) => {
     const { baseUrl, wrongPath, auth } = visit
     return renderFrame({
       title: `${wrongPath === undefined ? '' : 'Not found · '}Terramirror at ${baseUrl.host}`,
       style: OWN_STYLE,
-      header: publicHeader({ ...subject, root: baseUrl.href, auth }, 'Set up'),
+      header: publicHeader({ ...mirror, root: baseUrl.href, auth }, 'Set up'),
       main: html`${wrongPath === undefined ? '' : wrongPathNotice(wrongPath)}
 ${baseUrl.protocol === 'https:' ? '' : plainHttpNotice()}
-${introduction(subject, baseUrl)}
-${sections(subject, visit)}`,
-      footer: footer(subject, visit),
+${introduction(mirror, baseUrl)}
+${sections(mirror, visit)}`,
+      footer: footer(mirror, visit),
     })
   }
 }
 
-function sections(subject: PageSubject, { baseUrl, auth }: PageVisit): Markup {
-  const { identities = [] } = subject
-  const authorityPem = subject.authorityPem()
-  const trust = authorityPem === undefined ? foreignAuthority(baseUrl) : trustSection(baseUrl, authorityPem)
+function sections(mirror: PageSubject, { baseUrl, auth }: PageVisit): Markup {
+  const { identities = [] } = mirror
+  const authorityPem = mirror.authorityPem()
+  const trust = authorityPem === undefined ? externalCaSection(baseUrl) : trustSection(baseUrl, authorityPem)
   const withToken = auth?.caller !== undefined
-  const origins = subject.origins.map(({ host }) => host)
+  const origins = mirror.origins.map(({ host }) => host)
   if (origins.length === 0)
     return html`${nothingServedSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
   const jobs = { baseUrl: baseUrl.href, origins, identities, hasOwnAuthority: authorityPem !== undefined }
   const setup = { baseUrl, withToken, authorityPem }
   return html`${clientSection(setup, origins)}
-${execSection({ ...setup, withLogin: auth?.user !== undefined }, subject.servesInstaller)}
-${programsSection(baseUrl, subject.programs ?? [])}
+${execSection({ ...setup, withLogin: auth?.user !== undefined }, mirror.servesInstaller)}
+${programsSection(baseUrl, mirror.programs ?? [])}
 ${trust}
 ${withToken ? authenticatedJobSection(jobs) : jobSection(jobs)}
 ${hostSection(setup, origins)}
-${gitSection(setup, subject.gitHosts ?? {})}
-${servedSection(subject.origins)}`
+${gitSection(setup, mirror.gitHosts ?? {})}
+${servedSection(mirror.origins)}`
 }
 
-function introduction(supply: Supply, baseUrl: URL): Markup {
-  const place = html`It runs at <code>${baseUrl.host}</code>, between your client and the registries that you install from.`
+function introduction(servingMode: Supply, baseUrl: URL): Markup {
+  const location = html`It runs at <code>${baseUrl.host}</code>, between your client and the registries that you install from.`
   return html`<div class="intro">
 <h1>A caching mirror for Terraform and OpenTofu</h1>
 ${
-  supply.mode === 'sealed'
-    ? html`<p class="lead">${place} It is sealed: it serves ${sealedScope(supply)}, and never contacts a registry.</p>`
-    : html`<p class="lead">${place} It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.</p>
+  servingMode.mode === 'sealed'
+    ? html`<p class="lead">${location} It is sealed: it serves ${sealedScope(servingMode)}, and never contacts a registry.</p>`
+    : html`<p class="lead">${location} It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.</p>
 ${flowPicture()}`
 }
 </div>`
@@ -109,7 +109,7 @@ function plainHttpNotice(): Markup {
   return html`<div class="notice"><p><strong>This address is plain http.</strong> Terraform and OpenTofu reject a network mirror without TLS. Put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.</p></div>`
 }
 
-function foreignAuthority(baseUrl: URL): Markup {
+function externalCaSection(baseUrl: URL): Markup {
   if (baseUrl.protocol !== 'https:') return html``
   return html`<section aria-labelledby="trust">
 <h2 id="trust">Trust its certificate</h2>

@@ -13,7 +13,7 @@ export interface Site extends Supply {
   /** Undefined if the visitor may not see it. */
   readonly usage: () => CacheUsage | undefined
   readonly hasRepositories?: boolean
-  /** The names of those that the visitor may use. */
+  /** The programs that the visitor may use. */
   readonly programs?: readonly string[]
   /** Set if the mirror has `auth`. */
   readonly auth: Visitor | undefined

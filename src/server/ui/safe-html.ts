@@ -23,10 +23,10 @@ const TAGS = [
     'var',
   ],
 ]
-/** These keep only their content. Any other tag is shown as text, because it is most often a placeholder such as `<region>`. */
+/** These keep only their content. Any other tag is shown as text, since it is usually a placeholder like `<region>`. */
 const INLINE_WRAPPERS = /^(?:picture|source|video|font|big|tt|abbr|cite|q|mark|strike|nobr|wbr|colgroup|col)$/
 const BLOCK_WRAPPERS = /^(?:center|section|article|header|footer|nav|aside|figure|figcaption)$/
-/** As on GitHub, these become text first. Otherwise, a `<title>` in a sentence would swallow the rest of the document. */
+/** As on GitHub, these are escaped first. Otherwise a `<title>` in a sentence would swallow the rest of the page. */
 const RAW_TEXT_TAG = /<(?=\/?(?:title|textarea|style|xmp|iframe|noembed|noframes|script|plaintext)\b)/gi
 /** What is left of a linked image without a description. */
 const EMPTY_LINK = /<a href="[^"]*">\s*<span><\/span>\s*<\/a>/g
@@ -41,7 +41,7 @@ export interface HtmlOptions {
   readonly idPrefix: string
 }
 
-/** Makes untrusted HTML safe inside a page: no scripts, styles or external images, and no links but http, https and mailto. */
+/** Removes scripts, styles, external images, and all absolute links except http, https and mailto. */
 export function sanitize(html: string, { isServed, topLevel, idPrefix }: HtmlOptions): string {
   let level = topLevel - 1
   const transform = (name: string, written: Attributes): Tag => {

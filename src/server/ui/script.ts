@@ -1,4 +1,4 @@
-/** The page's script: it shows the copy buttons. Over plain http browsers offer no clipboard, so it selects the text instead. */
+/** Enables the copy buttons. Over plain HTTP, browsers offer no clipboard API, so it selects the text instead. */
 export const SCRIPT = `(() => {
   const status = document.getElementById('copied')
   const select = (code) => {

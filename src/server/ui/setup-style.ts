@@ -1,4 +1,4 @@
-/** What the setup page adds to `STYLE`. */
+/** The styles that the setup page adds to `BASE_CSS`. */
 export const SETUP_STYLE = `
 h1{max-width:20ch;font-size:clamp(1.9rem,1.2rem + 3vw,3.1rem);line-height:1.12}
 .intro{padding:clamp(1.5rem,5vw,3.5rem) 0 0}

@@ -23,8 +23,8 @@ export function sealedScope({ hasInHouse }: Supply): string {
 }
 
 /** The state of the mirror in one line. */
-export function stateLine(supply: Supply, usage: CacheUsage | undefined): Markup {
-  const mode = supply.mode === 'sealed' ? `Sealed: ${sealedScope(supply)} is served` : 'Online'
+export function stateLine(servingMode: Supply, usage: CacheUsage | undefined): Markup {
+  const mode = servingMode.mode === 'sealed' ? `Sealed: ${sealedScope(servingMode)} is served` : 'Online'
   if (usage === undefined) return html`<p class="state"><span class="mode">${mode}</span></p>`
   const { packages, bytes } = usage
   const counted =

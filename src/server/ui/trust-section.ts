@@ -68,7 +68,7 @@ const systemsFor = (bundle: string): readonly System[] => [
 export const SYSTEM_CHOICE: Choice = { name: 'system', legend: 'Your system', options: systemsFor('') }
 
 /** How to trust the mirror's own certificate authority, on every system. */
-export function trustSection(baseUrl: URL, authorityPem: string): Markup {
+export function trustSection(baseUrl: URL, caPem: string): Markup {
   const address = new URL('ca.pem', baseUrl).href
   const download: CodeBlock = {
     caption: 'Download it, and see its fingerprint',
@@ -84,7 +84,7 @@ export function trustSection(baseUrl: URL, authorityPem: string): Markup {
 <p>This mirror has its own certificate authority, which can sign only for the mirror’s own names.</p>
 <p><a class="download" href="${address}" download="ca.pem">Download <code>ca.pem</code></a></p>
 <p>Before you trust it, compare its SHA-256 fingerprint with one from another source, such as the people who run this mirror:</p>
-<p class="fingerprint"><code>${fingerprintOf(authorityPem)}</code></p>
+<p class="fingerprint"><code>${renderFingerprint(caPem)}</code></p>
 ${codeBlock(download)}
 <div class="choices">${choiceButtons(SYSTEM_CHOICE)}</div>
 ${systems}
@@ -92,8 +92,8 @@ ${systems}
 </section>`
 }
 
-/** With places for line breaks. */
-function fingerprintOf(pem: string): Markup {
+/** Allows a line break after each colon. */
+function renderFingerprint(pem: string): Markup {
   const pairs = new X509Certificate(pem).fingerprint256.split(':')
   return html`${pairs.map((pair, index) => html`${index === 0 ? '' : html`:<wbr>`}${pair}`)}`
 }

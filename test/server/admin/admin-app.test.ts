@@ -7,29 +7,29 @@ import { type AdminStage, openAdminStage, TOKEN } from './admin-stage.ts'
 import { heldPackage, JOB_ID, standIns } from './stand-ins.ts'
 
 const operations = standIns()
-let stage: AdminStage
+let server: AdminStage
 
 beforeAll(async () => {
-  stage = await openAdminStage(operations)
+  server = await openAdminStage(operations)
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => server[Symbol.asyncDispose]())
 
-/** A path of every route, with words in the place of its parameters. */
-function pathsOf(): { method: string; path: string }[] {
-  return listRoutes(stage.app).map((route) => {
+/** One path for each route, with a placeholder value for each parameter. */
+function listSamplePaths(): { method: string; path: string }[] {
+  return listRoutes(server.app).map((route) => {
     const [method = '', template = ''] = route.split(' ')
     return { method, path: template.replaceAll(/:(\w+)/g, 'a') }
   })
 }
 
-describe('the token', () => {
-  test('every route refuses none and a wrong one, before it does anything', async () => {
-    const paths = pathsOf()
+describe('admin token authentication', () => {
+  test('denies a missing or wrong token on every route, without running any operation', async () => {
+    const paths = listSamplePaths()
     expect(paths.length).toBeGreaterThan(18)
     operations.asked.length = 0
     for (const { method, path } of paths) {
       for (const token of [null, 'wrong', '', `${TOKEN}x`, TOKEN.slice(0, -1), TOKEN.toUpperCase()]) {
-        const { status, headers, json } = await stage.ask(`/${path}`, { method, token })
+        const { status, headers, json } = await server.ask(`/${path}`, { method, token })
         expect({ path, token, status, code: json.code }).toEqual({ path, token, status: 401, code: 'UNAUTHORIZED' })
         expect(headers['www-authenticate']).toBe('Bearer realm="Terramirror"')
       }
@@ -47,8 +47,8 @@ describe('the token', () => {
     ['OPTIONS', '/jobs'],
     ['TRACE', '//'],
     ['MKCOL', '//x'],
-  ])('%s %s without it tells nothing but 401', async (method, path) => {
-    const { status, json } = await stage.ask(path, { method, token: null })
+  ])('responds to %s %s without a token with only a generic 401', async (method, path) => {
+    const { status, json } = await server.ask(path, { method, token: null })
     expect({ status, ...json, request_id: '' }).toEqual({
       status: 401,
       error: expect.stringContaining('bearer token'),
@@ -57,50 +57,53 @@ describe('the token', () => {
     })
   })
 
-  test('it says whether none came or another one, and tells clients their port', async () => {
-    const tell = async (path: string, token: string | null): Promise<unknown> =>
-      (await stage.ask(path, { token })).json.error
-    expect(await tell('/jobs', null)).toMatch(/^the admin API needs its bearer token \(Authorization: Bearer …\)/)
-    expect(await tell('/jobs', 'wrong')).toMatch(/^the Authorization header does not contain the bearer token/)
-    expect(await tell('/jobs', 'wrong')).not.toContain('listen.port')
-    expect(await tell('//providers/a.example/b/c/index.json', null)).toContain('listen.port')
+  test('distinguishes a missing token from a wrong one, and points Terraform clients to listen.port', async () => {
+    const getError = async (path: string, token: string | null): Promise<unknown> =>
+      (await server.ask(path, { token })).json.error
+    expect(await getError('/jobs', null)).toMatch(/^the admin API needs its bearer token \(Authorization: Bearer …\)/)
+    expect(await getError('/jobs', 'wrong')).toMatch(/^the Authorization header does not contain the bearer token/)
+    expect(await getError('/jobs', 'wrong')).not.toContain('listen.port')
+    expect(await getError('//providers/a.example/b/c/index.json', null)).toContain('listen.port')
   })
 
   test.each([`bearer ${TOKEN}`, `BEARER  ${TOKEN} `])(
-    'is taken as clients write the scheme: %s',
+    'accepts the Bearer scheme in any case and spacing: %s',
     async (authorization) => {
-      const { status } = await stage.ask('/jobs', { headers: { authorization } })
+      const { status } = await server.ask('/jobs', { headers: { authorization } })
       expect(status).toBe(200)
     },
   )
 
-  test.each([TOKEN, `Basic ${TOKEN}`, `Bearer${TOKEN}`, `Bearer ${TOKEN} x`])('is not taken as %s', async (given) => {
-    expect((await stage.ask('/jobs', { headers: { authorization: given } })).status).toBe(401)
+  test.each([TOKEN, `Basic ${TOKEN}`, `Bearer${TOKEN}`, `Bearer ${TOKEN} x`])(
+    'rejects the malformed Authorization header %s',
+    async (given) => {
+      expect((await server.ask('/jobs', { headers: { authorization: given } })).status).toBe(401)
+    },
+  )
+
+  test('ignores a token in the query string or the body', async () => {
+    expect((await server.ask(`/jobs?token=${TOKEN}&access_token=${TOKEN}`, { token: null })).status).toBe(401)
+    expect((await server.ask('/verify', { method: 'POST', body: { token: TOKEN }, token: null })).status).toBe(401)
   })
 
-  test('in the URL or the body is no token', async () => {
-    expect((await stage.ask(`/jobs?token=${TOKEN}&access_token=${TOKEN}`, { token: null })).status).toBe(401)
-    expect((await stage.ask('/verify', { method: 'POST', body: { token: TOKEN }, token: null })).status).toBe(401)
-  })
-
-  test('a large body of who has none is not waited for', async () => {
-    const socket = connect(stage.port, '127.0.0.1')
+  test('responds with 401 without waiting for a large request body', async () => {
+    const socket = connect(server.port, '127.0.0.1')
     socket.write('POST /admin/api/v1/warm HTTP/1.1\r\nHost: a\r\nContent-Length: 30000000\r\n\r\n{')
     const [head] = await once(socket, 'data')
     expect(String(head)).toMatch(/^HTTP\/1\.1 401 /)
     socket.destroy()
   })
 
-  test('appears in no log, audit or metric, given or asked for', async () => {
-    await stage.ask('/jobs')
-    await stage.ask(`/jobs?token=${TOKEN}`, { token: `${TOKEN}-wrong` })
-    await stage.ask(`/pins/release`, { method: 'PUT', body: { items: [TOKEN], token: TOKEN } })
-    const told = [stage.logText, JSON.stringify(await stage.audit()), await stage.metrics.text()].join()
-    expect(told.includes(TOKEN)).toBe(false)
-    expect(told.includes('UNAUTHORIZED')).toBe(true)
+  test('keeps tokens out of the log, the audit log and the metrics', async () => {
+    await server.ask('/jobs')
+    await server.ask(`/jobs?token=${TOKEN}`, { token: `${TOKEN}-wrong` })
+    await server.ask(`/pins/release`, { method: 'PUT', body: { items: [TOKEN], token: TOKEN } })
+    const output = [server.logText, JSON.stringify(await server.audit()), await server.metrics.text()].join()
+    expect(output.includes(TOKEN)).toBe(false)
+    expect(output.includes('UNAUTHORIZED')).toBe(true)
   })
 
-  test('each refusal is counted and logged, and all of them are one line of the audit a minute', async () => {
+  test('logs and counts every denied request, but writes only one audit line a minute', async () => {
     await using other = await openAdminStage()
     for (let each = 0; each < 5; each++) await other.ask('/jobs', { token: 'wrong' })
     await other.ask('/jobs', { token: null })
@@ -115,7 +118,7 @@ describe('the token', () => {
   })
 })
 
-describe('routes', () => {
+describe('admin API routes', () => {
   test.each([
     ['GET', '/jobs?limit=5', 200],
     ['GET', `/jobs/${JOB_ID}?outcome=failed`, 200],
@@ -145,26 +148,26 @@ describe('routes', () => {
     ['POST', '/jobs', 405],
     ['PUT', '/packages', 405],
     ['OPTIONS', '/stats', 405],
-  ])('%s %s is %i', async (method, path, status) => {
-    const answer = await stage.ask(path, { method })
-    expect(answer.status).toBe(status)
-    expect(answer.headers['cache-control']).toBe('no-store')
-    expect(answer.headers['x-request-id']).toMatch(/^[0-9a-f-]{36}$/)
-    if (status >= 400) expect(answer.json).toMatchObject({ error: expect.any(String), code: expect.any(String) })
+  ])('%s %s responds with %i', async (method, path, status) => {
+    const response = await server.ask(path, { method })
+    expect(response.status).toBe(status)
+    expect(response.headers['cache-control']).toBe('no-store')
+    expect(response.headers['x-request-id']).toMatch(/^[0-9a-f-]{36}$/)
+    if (status >= 400) expect(response.json).toMatchObject({ error: expect.any(String), code: expect.any(String) })
   })
 
-  test('another method is told which ones there are', async () => {
-    expect((await stage.ask('/pins/release', { method: 'POST' })).headers.allow).toBe('GET, HEAD, PUT, DELETE')
-    expect((await stage.ask('/warm')).headers.allow).toBe('POST')
+  test('an unsupported method gets an Allow header with the supported methods', async () => {
+    expect((await server.ask('/pins/release', { method: 'POST' })).headers.allow).toBe('GET, HEAD, PUT, DELETE')
+    expect((await server.ask('/warm')).headers.allow).toBe('POST')
   })
 
-  test('a scope is parsed into what the use case takes; forget is asked for by name', async () => {
+  test('a purge parses the item from the path, and forgets checksums only with forget=true', async () => {
     operations.asked.length = 0
     const scope = 'registry.example.test:8443/acme/Widget'
-    await stage.ask(`/packages/${scope}`, { method: 'DELETE' })
-    await stage.ask(`/packages/${scope}/v1?forget=true`, { method: 'DELETE' })
-    await stage.ask(`/packages/${scope}/1.0/linux_arm64?forget=true`, { method: 'DELETE' })
-    await stage.ask('/modules/registry.example.test/acme/vpc/aws', { method: 'DELETE' })
+    await server.ask(`/packages/${scope}`, { method: 'DELETE' })
+    await server.ask(`/packages/${scope}/v1?forget=true`, { method: 'DELETE' })
+    await server.ask(`/packages/${scope}/1.0/linux_arm64?forget=true`, { method: 'DELETE' })
+    await server.ask('/modules/registry.example.test/acme/vpc/aws', { method: 'DELETE' })
     const address = { hostname: 'registry.example.test:8443', namespace: 'acme', type: 'widget' }
     expect(operations.asked).toEqual([
       ['purge', { kind: 'provider', address }, { forget: false }],
@@ -186,28 +189,28 @@ describe('routes', () => {
 
   test('next is the cursor of the following page, and null at the end', async () => {
     operations.asked.length = 0
-    const { json } = await stage.ask('/packages?limit=1')
-    await stage.ask(`/packages?limit=1&cursor=${json.next}&q=x`)
-    const jobs = await stage.ask('/jobs?limit=1')
-    await stage.ask(`/jobs?limit=1&cursor=${jobs.json.next}`)
+    const { json } = await server.ask('/packages?limit=1')
+    await server.ask(`/packages?limit=1&cursor=${json.next}&q=x`)
+    const jobs = await server.ask('/jobs?limit=1')
+    await server.ask(`/jobs?limit=1&cursor=${jobs.json.next}`)
     expect(operations.asked).toEqual([
       ['stock.listPackages', { limit: 1 }],
       ['stock.listPackages', { limit: 1, after: heldPackage.item, q: 'x' }],
       ['jobs.list', { limit: 1 }],
       ['jobs.list', { limit: 1, after: JOB_ID }],
     ])
-    expect((await stage.ask('/modules')).json.next).toBeNull()
+    expect((await server.ask('/modules')).json.next).toBeNull()
   })
 
-  test('warm starts a job and says where it is; a dry run only tells', async () => {
-    const started = await stage.ask('/warm', { method: 'POST', body: { providers: [{ source: 'acme/widget' }] } })
+  test('a warm request returns the new job in Location, and a dry run returns a plan', async () => {
+    const started = await server.ask('/warm', { method: 'POST', body: { providers: [{ source: 'acme/widget' }] } })
     expect([started.status, started.headers.location]).toEqual([202, `/admin/api/v1/jobs/${JOB_ID}`])
-    expect((await stage.ask(String(`/${started.headers.location}`))).json.id).toBe(JOB_ID)
-    const dry = await stage.ask('/warm', { method: 'POST', body: { dryRun: true } })
+    expect((await server.ask(String(`/${started.headers.location}`))).json.id).toBe(JOB_ID)
+    const dry = await server.ask('/warm', { method: 'POST', body: { dryRun: true } })
     expect([dry.status, dry.json.unknownSizes]).toEqual([200, 1])
   })
 
-  test('a version with other bytes is a refusal like all others with both digests, until it is accepted', async () => {
+  test('refreshing a republished version returns 409 with both digests until the change is accepted', async () => {
     const changes = [{ filename: 'a.zip', held: 'a'.repeat(64), offered: 'b'.repeat(64) }]
     const result = { address: 'acme/widget', version: '1.0.0', added: [], changes }
     await using other = await openAdminStage({
@@ -219,9 +222,9 @@ describe('routes', () => {
       },
     })
     const body = { address: 'acme/widget', version: '1.0.0' }
-    const refused = await other.ask('/refresh', { method: 'POST', body })
-    const problem = { error: 'other bytes', code: 'ACCEPT_REQUIRED', request_id: refused.headers['x-request-id'] }
-    expect([refused.status, refused.json]).toEqual([409, { ...problem, ...result, outcome: 'changed' }])
+    const rejected = await other.ask('/refresh', { method: 'POST', body })
+    const problem = { error: 'other bytes', code: 'ACCEPT_REQUIRED', request_id: rejected.headers['x-request-id'] }
+    expect([rejected.status, rejected.json]).toEqual([409, { ...problem, ...result, outcome: 'changed' }])
     expect((await other.ask('/refresh', { method: 'POST', body: { ...body, accept: true } })).status).toBe(200)
     expect(await other.audit()).toMatchObject([
       { action: 'refresh', target: 'acme/widget 1.0.0', result: 'refused', code: 'ACCEPT_REQUIRED' },
@@ -230,8 +233,8 @@ describe('routes', () => {
   })
 })
 
-describe('what is wrong with a request', () => {
-  test('all of it is told at once, with its place, and no value is repeated', async () => {
+describe('admin request validation', () => {
+  test('reports all problems in one response, with their locations but without their values', async () => {
     const secret = 'hunter2'
     const body = {
       providers: [{ source: 1 }, { source: 'a/b', versions: secret }],
@@ -239,7 +242,7 @@ describe('what is wrong with a request', () => {
       dryRun: 'yes',
       [secret.repeat(100)]: 1,
     }
-    const { status, json } = await stage.ask('/warm', { method: 'POST', body })
+    const { status, json } = await server.ask('/warm', { method: 'POST', body })
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems).toEqual([
       'body.providers[0].source: expected string, received number',
@@ -250,9 +253,9 @@ describe('what is wrong with a request', () => {
     ])
   })
 
-  test('there is an end to it', async () => {
+  test('lists at most 100 validation problems, and counts the rest', async () => {
     const providers = Array.from({ length: 5_000 }, () => ({}))
-    const { json } = await stage.ask('/warm', { method: 'POST', body: { providers } })
+    const { json } = await server.ask('/warm', { method: 'POST', body: { providers } })
     expect(json.problems).toHaveLength(101)
     expect(json.problems.at(-1)).toBe('and 4900 more')
   })
@@ -266,8 +269,8 @@ describe('what is wrong with a request', () => {
     ['/explain', 'query.address: missing'],
     [`/jobs/${JOB_ID}?outcome=bad`, 'query.outcome: expected done or held or'],
     ['/pins/UPPER', 'path.name: expected a-z, 0-9, dot, dash or underscore'],
-  ])('%s', async (path, problem) => {
-    const { status, json } = await stage.ask(path)
+  ])('rejects the invalid request %s with 400', async (path, problem) => {
+    const { status, json } = await server.ask(path)
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems.join()).toContain(problem)
   })
@@ -278,8 +281,8 @@ describe('what is wrong with a request', () => {
     ['a list', { body: [] }, 'body: expected object, received array'],
     ['a form', { body: 'a=b', headers: { 'content-type': 'application/x-www-form-urlencoded' } }, 'Content-Type:'],
     ['text', { body: '{}', headers: { 'content-type': 'text/plain' } }, 'Content-Type: expected application/json'],
-  ])('a body that is %s', async (_, options, problem) => {
-    const { status, json } = await stage.ask('/verify', { method: 'POST', ...options })
+  ])('rejects a request body that is %s', async (_, options, problem) => {
+    const { status, json } = await server.ask('/verify', { method: 'POST', ...options })
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems.join()).toContain(problem)
   })
@@ -290,39 +293,39 @@ describe('what is wrong with a request', () => {
     '/packages/registry.example.test/acme/widget/latest',
     '/packages/registry.example.test/acme/widget/1.0.0/linux',
     '/modules/registry.example.test/acme/vpc/AWS',
-  ])('an address outside the grammar, %s, is 400 and changes nothing', async (path) => {
+  ])('rejects the invalid address in %s with 400, and purges nothing', async (path) => {
     operations.asked.length = 0
-    const { status } = await stage.ask(path, { method: 'DELETE' })
+    const { status } = await server.ask(path, { method: 'DELETE' })
     expect(status).toBe(400)
     expect(operations.asked).toEqual([])
   })
 
-  test('a body of 32 MB is read, a larger one is refused before it comes', async () => {
+  test('accepts a body of up to 32 MB, and rejects a larger one before it is uploaded', async () => {
     const body = { lockFiles: Array.from({ length: 31 }, () => '# '.repeat(500_000)) }
-    const large = await stage.ask('/warm', { method: 'POST', body })
+    const large = await server.ask('/warm', { method: 'POST', body })
     expect(large.status).toBe(202)
-    const socket = connect(stage.port, '127.0.0.1')
+    const socket = connect(server.port, '127.0.0.1')
     const head = ['POST /admin/api/v1/warm HTTP/1.1', 'Host: a', `Authorization: Bearer ${TOKEN}`]
     const type = ['Content-Type: application/json', 'Content-Length: 32000001']
     socket.write(`${[...head, ...type].join('\r\n')}\r\n\r\n{`)
-    const [answer] = await once(socket, 'data')
-    expect(String(answer)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: larger than 32 MB/)
+    const [response] = await once(socket, 'data')
+    expect(String(response)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: larger than 32 MB/)
     socket.destroy()
   })
 
-  test('a body that does not say how large it is is refused', async () => {
-    const socket = connect(stage.port, '127.0.0.1')
+  test('rejects a body without Content-Length', async () => {
+    const socket = connect(server.port, '127.0.0.1')
     const head = ['POST /admin/api/v1/verify HTTP/1.1', 'Host: a', `Authorization: Bearer ${TOKEN}`]
     const type = ['Content-Type: application/json', 'Transfer-Encoding: chunked']
     socket.write(`${[...head, ...type].join('\r\n')}\r\n\r\n2\r\n{}\r\n`)
-    const [answer] = await once(socket, 'data')
-    expect(String(answer)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: needs a Content-Length/)
+    const [response] = await once(socket, 'data')
+    expect(String(response)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: needs a Content-Length/)
     socket.destroy()
   })
 })
 
-describe('the audit', () => {
-  test('has one line for each change, also for one that was refused or that failed, and none for a question', async () => {
+describe('the audit log', () => {
+  test('records every change, including rejected and failed ones, but no reads or dry runs', async () => {
     await using other = await openAdminStage({
       verify: {
         start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
@@ -361,16 +364,16 @@ describe('the audit', () => {
     })
   })
 
-  test('every route that changes something has a name for it', () => {
-    const documented = stage.app.openAPIRegistry.definitions.flatMap((definition) =>
+  test('every route has an OpenAPI definition, which names its audit action', () => {
+    const documented = server.app.openAPIRegistry.definitions.flatMap((definition) =>
       definition.type === 'route' ? [`${definition.route.method.toUpperCase()} ${definition.route.path}`] : [],
     )
-    const served = listRoutes(stage.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+    const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
     expect(documented.toSorted()).toEqual(served.toSorted())
   })
 })
 
-test('what is no error of ours is a bare 500; the log has the rest', async () => {
+test('an unexpected error returns a generic 500, and only the log has the details', async () => {
   await using other = await openAdminStage({
     statistics: {
       read: () => {
@@ -384,11 +387,11 @@ test('what is no error of ours is a bare 500; the log has the rest', async () =>
   expect(other.logText).toContain('secret inside')
 })
 
-test('requests are logged and counted by their route, never by their path', async () => {
-  await stage.ask('/packages/registry.example.test/acme/widget/1.0.0', { method: 'DELETE' })
+test('requests are logged and counted by route template, not by path', async () => {
+  await server.ask('/packages/registry.example.test/acme/widget/1.0.0', { method: 'DELETE' })
   const route = '/admin/api/v1/packages/:origin/:namespace/:type/:version'
-  expect(await stage.metrics.text()).toContain(`terramirror_admin_requests_total{route="${route}",status="200"}`)
-  expect(stage.logText.includes(`"method":"DELETE","route":"${route}","operator":"admin.token","status":200`)).toBe(
+  expect(await server.metrics.text()).toContain(`terramirror_admin_requests_total{route="${route}",status="200"}`)
+  expect(server.logText.includes(`"method":"DELETE","route":"${route}","operator":"admin.token","status":200`)).toBe(
     true,
   )
 })

@@ -22,7 +22,7 @@ export interface AdminAsk {
   readonly method?: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: unknown
-  /** Null: none. */
+  /** Null sends no token. */
   readonly token?: string | null
 }
 
@@ -34,7 +34,7 @@ export interface AdminAnswer {
   readonly json: any
 }
 
-/** The admin app at a port of its own, over use cases that a test brings. */
+/** The admin app on its own port, backed by the operations that a test provides. */
 export interface AdminStage extends AsyncDisposable {
   readonly app: OpenAPIHono<AdminEnv>
   readonly operators: Operators
@@ -48,12 +48,12 @@ export interface AdminStage extends AsyncDisposable {
   audit(): Promise<Record<string, unknown>[]>
 }
 
-/** Opens a stage; the operations that are not given are stand-ins, and the audit is a real one. */
+/** Operations that are not provided are stubs. The audit log is real. */
 export async function openAdminStage(operations: Partial<Operations> = {}, given?: AuditLog): Promise<AdminStage> {
-  const folder = await mkdtemp(join(tmpdir(), 'test-admin-'))
+  const directory = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
-  const state = await openStateDirectory({ stateDir: folder, log })
+  const state = await openStateDirectory({ stateDir: directory, log })
   const journal = await state.journal('audit')
   const own = await AuditLog.open({ journal, now: Date.now })
   const audit = given ?? own
@@ -78,7 +78,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
     operators,
     port: listener.port,
     metrics,
-    stateDir: folder,
+    stateDir: directory,
     stopping,
     get logText() {
       return lines.join('')
@@ -86,7 +86,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
     ask,
     async audit() {
       await own.idle()
-      const text = await readFile(join(folder, 'journals', 'audit.ndjson'), 'utf8').catch(() => '')
+      const text = await readFile(join(directory, 'journals', 'audit.ndjson'), 'utf8').catch(() => '')
       const entries: Record<string, unknown>[] = []
       for await (const entry of journal.read()) entries.push(entry as Record<string, unknown>)
       if (entries.length !== text.split('\n').filter(Boolean).length)
@@ -97,7 +97,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
       await listener.close(0)
       await own.idle()
       await state[Symbol.asyncDispose]()
-      await rm(folder, { recursive: true, force: true })
+      await rm(directory, { recursive: true, force: true })
     },
   }
 }
@@ -107,7 +107,7 @@ function send(port: number, path: string, options: AdminAsk): Promise<AdminAnswe
   const text = typeof body === 'string' || body === undefined ? body : JSON.stringify(body)
   const target = path.startsWith('//') ? path.slice(1) : `${ADMIN_BASE}${path}`
   return new Promise((resolve, reject) => {
-    const asked = sendRequest(
+    const outgoing = sendRequest(
       {
         port,
         host: '127.0.0.1',
@@ -122,19 +122,19 @@ function send(port: number, path: string, options: AdminAsk): Promise<AdminAnswe
           ...headers,
         },
       },
-      (answer) => {
+      (response) => {
         const chunks: Buffer[] = []
-        answer.on('data', (chunk: Buffer) => chunks.push(chunk))
-        answer.on('error', reject)
-        answer.on('end', () => {
+        response.on('data', (chunk: Buffer) => chunks.push(chunk))
+        response.on('error', reject)
+        response.on('end', () => {
           const whole = Buffer.concat(chunks).toString()
-          const isJson = answer.headers['content-type']?.startsWith('application/json') === true && whole !== ''
-          const { statusCode: status = 0, headers } = answer
+          const isJson = response.headers['content-type']?.startsWith('application/json') === true && whole !== ''
+          const { statusCode: status = 0, headers } = response
           resolve({ status, headers, text: whole, json: isJson ? JSON.parse(whole) : undefined })
         })
       },
     )
-    asked.on('error', reject)
-    asked.end(text)
+    outgoing.on('error', reject)
+    outgoing.end(text)
   })
 }

@@ -6,7 +6,7 @@ import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { NO_ORIGIN } from '../in-house/in-house-fixture.ts'
 import { postForm } from '../ui/console-client.ts'
 
-test("the audit log has the caller's address from a trusted proxy, and from no one else", async () => {
+test('the audit log takes the caller address from X-Forwarded-For only behind a trusted proxy', async () => {
   const config = { mode: 'sealed', origins: { 'a.example': {} } }
   await using mirror = await startMirror({ origin: NO_ORIGIN, config })
   const headers = { 'x-forwarded-for': '198.51.100.1, 203.0.113.7' }

@@ -18,7 +18,7 @@ async function openAudit() {
   return { clock, journal, open, read }
 }
 
-test('the newest lines stay and the oldest go, in their order, also where many are written at once', async () => {
+test('trimming the audit log keeps the newest lines in order, even during concurrent writes', async () => {
   const { journal, open, read } = await openAudit()
   for (let line = 0; line < 24_990; line++) await journal.append({ line }, 'written')
   const audit = await open()
@@ -29,28 +29,28 @@ test('the newest lines stay and the oldest go, in their order, also where many a
   expect(lines[0]).toEqual({ line: 5_000 })
 })
 
-test('who has no token writes a line a minute at most, which counts the others', async () => {
+test('logs unauthenticated attempts once a minute, with a count', async () => {
   const { clock, open, read } = await openAudit()
   const audit = await open()
-  const refused = { client: '10.0.0.1', requestId: 'r' }
-  for (let each = 0; each < 1_000; each++) void audit.recordUnauthorized(refused)
+  const rejected = { client: '10.0.0.1', requestId: 'r' }
+  for (let each = 0; each < 1_000; each++) void audit.recordUnauthorized(rejected)
   clock.now += 60_000
-  await audit.recordUnauthorized(refused)
+  await audit.recordUnauthorized(rejected)
   expect((await read()).map(({ attempts }) => attempts)).toEqual([1, 1_000])
 })
 
-test('a line for several rejected attempts names nobody', async () => {
+test('an audit line that counts several denied attempts has no operator name', async () => {
   const { clock, open, read } = await openAudit()
   const audit = await open()
-  const refused = { client: '10.0.0.1', requestId: 'r' }
-  await audit.recordUnauthorized({ ...refused, who: 'alice' })
-  await audit.recordUnauthorized(refused)
+  const rejected = { client: '10.0.0.1', requestId: 'r' }
+  await audit.recordUnauthorized({ ...rejected, who: 'alice' })
+  await audit.recordUnauthorized(rejected)
   clock.now += 60_000
-  await audit.recordUnauthorized({ ...refused, who: 'alice' })
+  await audit.recordUnauthorized({ ...rejected, who: 'alice' })
   expect(await read()).toMatchObject([{ who: 'alice' }, { who: null, attempts: 2 }])
 })
 
-test('a clock that is set back silences nobody', async () => {
+test('still logs unauthenticated attempts after the clock is set back', async () => {
   const { clock, open, read } = await openAudit()
   const audit = await open()
   await audit.recordUnauthorized({ client: '10.0.0.1', requestId: 'r' })
@@ -59,15 +59,15 @@ test('a clock that is set back silences nobody', async () => {
   expect(await read()).toHaveLength(2)
 })
 
-test('a change that cannot be written down is answered as a failure, and counted', async () => {
+test('a change that cannot be audited gets an error response, and is counted in a metric', async () => {
   const audit = {
     record: () => Promise.reject(new MirrorError('STORAGE_FULL', 'no room for the audit', { operation: 'append' })),
   }
-  await using stage = await openAdminStage({}, audit as unknown as AuditLog)
-  const done = await stage.ask('/pins/release', { method: 'DELETE' })
+  await using server = await openAdminStage({}, audit as unknown as AuditLog)
+  const done = await server.ask('/pins/release', { method: 'DELETE' })
   expect([done.status, done.json.code]).toEqual([507, 'STORAGE_FULL'])
-  const refused = await stage.ask('/verify', { method: 'POST', body: { rate: 0 } })
-  expect([refused.status, refused.json.code]).toEqual([507, 'STORAGE_FULL'])
-  expect((await stage.ask('/jobs')).status).toBe(200)
-  expect(await stage.metrics.text()).toContain('terramirror_audit_failures_total 2')
+  const rejected = await server.ask('/verify', { method: 'POST', body: { rate: 0 } })
+  expect([rejected.status, rejected.json.code]).toEqual([507, 'STORAGE_FULL'])
+  expect((await server.ask('/jobs')).status).toBe(200)
+  expect(await server.metrics.text()).toContain('terramirror_audit_failures_total 2')
 })

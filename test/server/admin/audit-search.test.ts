@@ -55,7 +55,7 @@ beforeAll(async () => {
 }, 60_000)
 afterAll(() => opened.disposeAsync())
 
-test('the lines of every release are read whole, and a line that a crash tore off is no damage', async () => {
+test('reads audit lines from every release, and does not count a truncated last line as damage', async () => {
   expect(await list('until=2026-03-31')).toEqual({
     items: LINES.toReversed(),
     next: null,
@@ -75,15 +75,18 @@ test.each([
   ['since=2026-03-01&until=2026-03-01', ['guess', 'pin']],
   ['since=2026-03-02T01:00:00%2B01:00&until=2026-03-02T00:00:00Z', ['purge']],
   ['who=admin-token&result=failed', []],
-])('the filter %s finds %j', async (query, expected) => {
+])('the audit filter %s finds the entries %j', async (query, expected) => {
   expect(idsOf(await list(query))).toEqual(expected)
 })
 
-test.each(['since=yesterday', 'until=2026-02-30', 'result=ok', 'cursor=unknown'])('%s is rejected', async (query) => {
-  expect((await list(query)).code).toBe('REQUEST_INVALID')
-})
+test.each(['since=yesterday', 'until=2026-02-30', 'result=ok', 'cursor=unknown'])(
+  'rejects the invalid audit query %s',
+  async (query) => {
+    expect((await list(query)).code).toBe('REQUEST_INVALID')
+  },
+)
 
-test('the command prints all pages, the signer, and how far back the log reaches', async () => {
+test('the audit command prints all pages, the signer, and how far back the log reaches', async () => {
   const all = JSON.parse((await operate(mirror, 'audit', '--json')).stdout)
   expect(all).toMatchObject({ items: [...LINES, ...BUSY].reverse(), next: null, coverage: { since: LINES[0]?.at } })
   const { stdout, stderr } = await operate(mirror, 'audit', '--until', '2026-03-31', '--since', '9999d')
@@ -93,7 +96,7 @@ test('the command prints all pages, the signer, and how far back the log reaches
   expect((await operate(mirror, 'audit', '--since', 'March')).stderr).toContain('Expected a date')
 })
 
-test('the console shows every field as text, and keeps its filters on the next page', async () => {
+test('the audit page escapes every field, and keeps its filters on the next page', async () => {
   const { open } = await signIn(mirror, tokenOf('auditor'))
   const { html, text } = await open('audit?until=2026-03-31&who=&result=')
   expect(text).toMatch(/back to Mar 1, 2026.*signed by Courier Key.*&lt;img.*identity staff, subject u-17.*7 attempts/)
@@ -104,7 +107,7 @@ test('the console shows every field as text, and keeps its filters on the next p
   expect((await open('audit?since=March')).text).toContain('expected a date')
 })
 
-test('damaged lines are reported, and hide no others', async () => {
+test('reports damaged audit lines, and still returns the intact ones', async () => {
   for (const damage of ['{"at":"never"}\n', '\0\0\n']) {
     await mirror.stop()
     await writeFile(file(), damage)
@@ -114,7 +117,7 @@ test('damaged lines are reported, and hide no others', async () => {
   }
 })
 
-test('pages skip and repeat nothing while entries arrive, the clock goes back, and the log is trimmed', async () => {
+test('audit paging skips and repeats nothing across new entries, clock changes and trimming', async () => {
   const journal = await new MemoryStateStore().journal('audit')
   const at = '2026-03-01T00:00:00.000Z'
   for (let id = 0; id < 24_999; id++) await journal.append({ ...PIN, at, requestId: `${id}` }, 'written')
@@ -127,7 +130,7 @@ test('pages skip and repeat nothing while entries arrive, the clock goes back, a
   expect(second.coverage.mayHaveDropped).toBe(true)
 })
 
-test('a password or key in a URL reaches neither the log nor its readers', async () => {
+test('passwords and keys in URLs are redacted when the audit log is written and read', async () => {
   for (const prefix of ['git::https://me:SECRET@git.example/net', 'git::ssh://git.example/net?ref=a&sshkey=SECRET']) {
     await askAdmin(mirror, '/verify', { method: 'POST', body: { prefix } })
     await askAdmin(mirror, `/export?prefix=${encodeURIComponent(prefix)}`)

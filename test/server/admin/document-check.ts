@@ -1,6 +1,6 @@
 import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js'
 
-/** An answer and the operation that gave it; `template` is a path of the document. */
+/** A response and its operation. `template` is a path in the OpenAPI document. */
 export interface CheckedAnswer {
   readonly template: string
   readonly method: string
@@ -8,10 +8,10 @@ export interface CheckedAnswer {
   readonly json: unknown
 }
 
-/** Holds answers against an OpenAPI 3.1 document, by a validator of JSON schema; gives what is wrong. */
+/** Validates a response against an OpenAPI 3.1 document, and returns the errors. */
 export interface DocumentCheck {
   (answer: CheckedAnswer): string[]
-  /** A value against a schema by its name. */
+  /** Validates a value against a named schema. */
   named(name: string, value: unknown): string[]
 }
 
@@ -21,7 +21,7 @@ export function createDocumentCheck(document: any): DocumentCheck {
   ajv.addFormat('date-time', /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/)
   for (const word of ['openapi', 'info', 'security', 'paths', 'components']) ajv.addKeyword(word)
   ajv.addSchema(document, 'api')
-  const judge = (validate: ValidateFunction | undefined, value: unknown): string[] => {
+  const listErrors = (validate: ValidateFunction | undefined, value: unknown): string[] => {
     if (validate === undefined) return ['the document says nothing about it']
     return validate(value) ? [] : [ajv.errorsText(validate.errors)]
   }
@@ -30,9 +30,9 @@ export function createDocumentCheck(document: any): DocumentCheck {
     const key = String(status) in responses ? String(status) : 'default'
     const parts = ['paths', template, method, 'responses', key, 'content', 'application/json', 'schema']
     const pointer = parts.map((part) => part.replaceAll('~', '~0').replaceAll('/', '~1')).join('/')
-    return judge(ajv.getSchema(`api#/${encodeURI(pointer)}`), json)
+    return listErrors(ajv.getSchema(`api#/${encodeURI(pointer)}`), json)
   }
   return Object.assign(check, {
-    named: (name: string, value: unknown) => judge(ajv.getSchema(`api#/components/schemas/${name}`), value),
+    named: (name: string, value: unknown) => listErrors(ajv.getSchema(`api#/components/schemas/${name}`), value),
   })
 }

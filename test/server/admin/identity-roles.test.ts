@@ -63,7 +63,7 @@ async function startJob(repository: string) {
   return { env, audiences }
 }
 
-test('a GitHub job publishes its module without a secret, and nothing else; a job of another repository cannot', async () => {
+test('a GitHub job can publish only its own module with OIDC, and other repositories cannot', async () => {
   const { mirror, run, audit } = await openMirror()
   const source = await directoryWith({ 'main.tf': '# network\n' })
   const publish = async (repository: string, address: string, version: string) =>
@@ -89,7 +89,7 @@ test('a GitHub job publishes its module without a secret, and nothing else; a jo
   for (const path of ['/stats', '//metrics']) expect((await askAdmin(mirror, path, { token })).status).toBe(403)
 })
 
-test('only a valid token of an identity with a role reaches the admin API, and a reload takes the role away', async () => {
+test('the admin API needs a valid JWT of an identity with a role, and a reload can revoke the role', async () => {
   const { mirror, reload } = await openMirror()
   const statusWith = async (token: string) => (await askAdmin(mirror, '/stats', { token })).status
   const token = key.jwt(ADA)
@@ -144,11 +144,11 @@ test.for([
   ],
   [[JOBS, PUBLISHER], /the identity jobs matches first/],
   [[{ name: 'staff' }, OPERATORS], /the identity staff matches first/],
-] as const)('a role that is unsafe or can never apply is a configuration error: %#', async ([identities, message]) => {
+] as const)('an unsafe or unreachable admin role is a configuration error (case %#)', async ([identities, message]) => {
   await expect(openMirror([...identities])).rejects.toThrow(message)
 })
 
-test('the console finds a job by its project even if its wrong claim only made it anonymous', async () => {
+test('console search finds a CI job by project even if a mismatched claim made it anonymous', async () => {
   const { mirror } = await openMirror()
   const headers = { authorization: `Bearer ${key.jwt({ repository: 'acme-labs/billing' })}` }
   expect((await mirror.ask(`/providers/${HOST}/team/tool/index.json`, { headers })).status).toBe(404)

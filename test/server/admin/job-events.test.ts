@@ -9,11 +9,11 @@ import { JOB_ID, job, jobItem, standIns } from './stand-ins.ts'
 
 const PATH = `/admin/api/v1/jobs/${JOB_ID}/events`
 
-/** The events of a job, as a test lets them happen. */
-class Script {
+/** A source of job events that the test controls. */
+class ScriptedEvents {
   readonly #waiting: JobEvent[] = []
   readonly #happened = new EventEmitter().setMaxListeners(0)
-  /** How many events were taken by whom they are for. */
+  /** How many events all readers have consumed. */
   taken = 0
   readers = 0
 
@@ -41,15 +41,15 @@ class Script {
   }
 }
 
-let script: Script
-let stage: AdminStage
+let script: ScriptedEvents
+let server: AdminStage
 
 beforeEach(async () => {
-  script = new Script()
+  script = new ScriptedEvents()
   const jobs = { ...standIns().jobs, events: (_: string, signal: AbortSignal) => script.events(signal) }
-  stage = await openAdminStage({ jobs })
+  server = await openAdminStage({ jobs })
 })
-afterEach(() => stage[Symbol.asyncDispose]())
+afterEach(() => server[Symbol.asyncDispose]())
 
 interface Follower {
   readonly text: () => string
@@ -59,25 +59,30 @@ interface Follower {
 }
 
 async function follow(): Promise<Follower> {
-  const asked = request({ port: stage.port, path: PATH, agent: false, headers: { authorization: `Bearer ${TOKEN}` } })
-  asked.on('error', () => undefined)
-  asked.end()
-  const [answer] = await once(asked, 'response')
+  const outgoing = request({
+    port: server.port,
+    path: PATH,
+    agent: false,
+    headers: { authorization: `Bearer ${TOKEN}` },
+  })
+  outgoing.on('error', () => undefined)
+  outgoing.end()
+  const [response] = await once(outgoing, 'response')
   let text = ''
-  answer.on('data', (chunk: Buffer) => {
+  response.on('data', (chunk: Buffer) => {
     text += chunk
   })
   const ended = new Promise<'end' | 'torn'>((resolve) => {
-    answer.on('end', () => resolve('end'))
-    answer.on('error', () => resolve('torn'))
+    response.on('end', () => resolve('end'))
+    response.on('error', () => resolve('torn'))
   })
-  return { text: () => text, ended, contentType: answer.headers['content-type'], leave: () => asked.destroy() }
+  return { text: () => text, ended, contentType: response.headers['content-type'], leave: () => outgoing.destroy() }
 }
 
 const item: JobEvent = { event: 'item', data: jobItem }
 const end: JobEvent = { event: 'job', data: { ...job, state: 'done' } }
 
-test('each event comes when it happens, as server-sent events; the stream ends with the final one', async () => {
+test('streams job events as server-sent events as they happen, and ends after the final one', async () => {
   script.tell({ event: 'job', data: job })
   const follower = await follow()
   expect(follower.contentType).toBe('text/event-stream')
@@ -92,7 +97,7 @@ test('each event comes when it happens, as server-sent events; the stream ends w
   await expect.poll(() => script.readers).toBe(0)
 })
 
-test('line feeds of what an origin said cannot forge an event', async () => {
+test('line breaks in an error message cannot forge a server-sent event', async () => {
   script.tell({ event: 'item', data: { ...jobItem, reason: 'a\n\nevent: job\ndata: {}\r\n\r\n' } })
   script.tell(end)
   const follower = await follow()
@@ -101,7 +106,7 @@ test('line feeds of what an origin said cannot forge an event', async () => {
   expect(follower.text()).not.toContain('\r')
 })
 
-test('a client that leaves ends the reading of events', async () => {
+test('stops reading job events when the client disconnects', async () => {
   script.tell(item)
   const follower = await follow()
   await expect.poll(follower.text).not.toBe('')
@@ -110,39 +115,39 @@ test('a client that leaves ends the reading of events', async () => {
   await expect.poll(() => script.readers).toBe(0)
 })
 
-test('a stop of the mirror ends the stream in good order', async () => {
+test('ends the event stream cleanly when the mirror stops', async () => {
   script.tell(item)
   const follower = await follow()
   await expect.poll(follower.text).not.toBe('')
-  stage.stopping.abort()
+  server.stopping.abort()
   expect(await follower.ended).toBe('end')
   await expect.poll(() => script.readers).toBe(0)
 })
 
-test('HEAD begins no stream', async () => {
-  const asked = request({
-    ...{ port: stage.port, path: PATH, method: 'HEAD', agent: false },
+test('a HEAD request leaves no event stream open', async () => {
+  const outgoing = request({
+    ...{ port: server.port, path: PATH, method: 'HEAD', agent: false },
     headers: { authorization: `Bearer ${TOKEN}` },
   })
-  asked.end()
-  const [answer] = await once(asked, 'response')
-  answer.resume()
-  await once(answer, 'end')
-  expect(answer.statusCode).toBe(200)
+  outgoing.end()
+  const [response] = await once(outgoing, 'response')
+  response.resume()
+  await once(response, 'end')
+  expect(response.statusCode).toBe(200)
   await expect.poll(() => script.readers).toBe(0)
 })
 
-describe('readers that are slow', () => {
-  /** Connected, asked, and never reading. */
+describe('slow readers of job events', () => {
+  /** Connects and sends the request, but never reads. */
   async function stall(): Promise<Socket> {
-    const socket = connect(stage.port, '127.0.0.1')
+    const socket = connect(server.port, '127.0.0.1')
     await once(socket, 'connect')
     socket.pause()
     socket.write(`GET ${PATH} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer ${TOKEN}\r\n\r\n`)
     return socket
   }
 
-  test('take no more events than their connection holds, and hold nobody up', async () => {
+  test('stalled readers consume only what their sockets buffer, and do not block other readers', async () => {
     const sockets = await Promise.all(Array.from({ length: 20 }, stall))
     await expect.poll(() => script.readers).toBe(20)
     const large: JobEvent = { event: 'item', data: { ...jobItem, reason: 'x'.repeat(100_000) } }
@@ -154,7 +159,7 @@ describe('readers that are slow', () => {
         return script.taken - before
       })
       .toBe(0)
-    // Buffers of the system differ; without a bound it would be 300 for each.
+    // Socket buffer sizes vary by system. Without backpressure, each reader would consume 300 events.
     expect(script.taken).toBeLessThan(20 * 150)
     script.tell(end)
     const quick = await follow()

@@ -8,10 +8,10 @@ import { JOB_ID } from './stand-ins.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the document is what is tested
 let document: any
 let check: DocumentCheck
-let stage: AdminStage
+let server: AdminStage
 
 beforeAll(async () => {
-  stage = await openAdminStage({
+  server = await openAdminStage({
     verify: {
       start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
     },
@@ -31,33 +31,33 @@ beforeAll(async () => {
       },
     },
   })
-  document = (await stage.ask('/openapi.json')).json
+  document = (await server.ask('/openapi.json')).json
   check = createDocumentCheck(document)
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => server[Symbol.asyncDispose]())
 
 function problemsWith(template: string, method: string, status: number, json: unknown): string[] {
   return check({ template, method, status, json })
 }
 
-test('the document has every route of the app, and nothing else', () => {
+test('the OpenAPI document lists exactly the routes of the app', () => {
   const documented = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.keys(operations as object).map((method) => `${method.toUpperCase()} ${path}`),
   )
-  const served = listRoutes(stage.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+  const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
   expect(documented.toSorted()).toEqual(served.toSorted())
   expect(document).toMatchObject({ openapi: '3.1.0', security: [{ token: [] }] })
 })
 
-test('every reference leads somewhere, and every named schema is used', () => {
+test('every OpenAPI $ref resolves, and every named schema is used', () => {
   const text = JSON.stringify(document)
   const named = Object.keys(document.components.schemas)
   const used = new Set([...text.matchAll(/"\$ref":"#\/components\/schemas\/(\w+)"/g)].map(([, name]) => name))
-  // What an event holds stands in words: no media type of OpenAPI 3.1 can say it.
+  // JobEvent is only mentioned in a description, because OpenAPI 3.1 cannot give event streams a schema.
   expect([...used, 'JobEvent'].toSorted()).toEqual(named.toSorted())
 })
 
-test('every operation has a name of its own and says what it is for', () => {
+test('every OpenAPI operation has a unique ID, a summary and a default response', () => {
   const operations = Object.values(document.paths).flatMap((each) => Object.values(each as object))
   expect(new Set(operations.map(({ operationId }) => operationId)).size).toBe(operations.length)
   for (const { summary, responses } of operations) {
@@ -69,8 +69,8 @@ test('every operation has a name of its own and says what it is for', () => {
 const WIDGET = '/packages/registry.example.test/acme/widget'
 const VPC = '/modules/registry.example.test/acme/vpc/aws'
 
-describe('real answers are as the document says', () => {
-  const asks: [string, string, string, AdminAsk, number][] = [
+describe('responses and the OpenAPI document', () => {
+  const requests: [string, string, string, AdminAsk, number][] = [
     ['/jobs', 'get', '/jobs', {}, 200],
     ['/jobs', 'get', '/jobs?limit=0', {}, 400],
     ['/jobs', 'get', '/jobs', { token: null }, 401],
@@ -112,16 +112,19 @@ describe('real answers are as the document says', () => {
     ['/openapi.json', 'get', '/openapi.json', {}, 200],
   ]
 
-  test.each(asks)('%s %s (%s)', async (template, method, path, options, expected) => {
-    const { status, json } = await stage.ask(path, { ...options, method: method.toUpperCase() })
-    expect(status).toBe(expected)
-    expect(problemsWith(`/admin/api/v1${template}`, method, status, json)).toEqual([])
-  })
+  test.each(requests)(
+    'the response of %s %s matches its OpenAPI schema (%s)',
+    async (template, method, path, options, expected) => {
+      const { status, json } = await server.ask(path, { ...options, method: method.toUpperCase() })
+      expect(status).toBe(expected)
+      expect(problemsWith(`/admin/api/v1${template}`, method, status, json)).toEqual([])
+    },
+  )
 
-  test('no route was left out but those without a JSON document', () => {
-    const asked = new Set(asks.map(([template, method]) => `${method.toUpperCase()} /admin/api/v1${template}`))
-    const served = listRoutes(stage.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
-    expect(served.filter((route) => !asked.has(route))).toEqual([
+  test('the schema checks cover every route that returns JSON', () => {
+    const covered = new Set(requests.map(([template, method]) => `${method.toUpperCase()} /admin/api/v1${template}`))
+    const served = listRoutes(server.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
+    expect(served.filter((route) => !covered.has(route))).toEqual([
       'GET /admin/api/v1/jobs/{id}/events',
       'DELETE /admin/api/v1/wanted',
       'DELETE /admin/api/v1/pins/{name}',
@@ -129,8 +132,8 @@ describe('real answers are as the document says', () => {
     ])
   })
 
-  test('each event of a job is a JobEvent', async () => {
-    const { text } = await stage.ask(`/jobs/${JOB_ID}/events`)
+  test('each job event matches the JobEvent schema', async () => {
+    const { text } = await server.ask(`/jobs/${JOB_ID}/events`)
     const events = [...text.matchAll(/^event: (\w+)\ndata: (.*)\n\n/gm)].map(([, event, data = '']) => ({
       event,
       data: JSON.parse(data),
@@ -139,7 +142,7 @@ describe('real answers are as the document says', () => {
     for (const event of events) expect(check.named('JobEvent', event)).toEqual([])
   })
 
-  test('the check itself finds what is wrong', () => {
+  test('the OpenAPI validator detects invalid responses', () => {
     expect(problemsWith('/admin/api/v1/jobs', 'get', 200, { items: [{}], next: null }).join()).toContain('required')
     expect(problemsWith('/admin/api/v1/jobs', 'get', 400, { error: 1 }).join()).toContain('must be string')
     expect(problemsWith('/admin/api/v1/jobs', 'get', 200, { items: [], next: 1 })).not.toEqual([])

@@ -8,68 +8,68 @@ const alice = { sha256: hash('sha256', 'secret-of-alice'), role: 'write' } as co
 const bob = { sha256: hash('sha256', 'secret-of-bob'), role: 'read' } as const
 
 let operations: ReturnType<typeof standIns>
-let stage: AdminStage
+let server: AdminStage
 
 beforeEach(async () => {
   operations = standIns()
-  stage = await openAdminStage(operations)
-  stage.operators.replace({ alice, bob })
+  server = await openAdminStage(operations)
+  server.operators.replace({ alice, bob })
 })
-afterEach(() => stage[Symbol.asyncDispose]())
+afterEach(() => server[Symbol.asyncDispose]())
 
-const statusWith = async (token: string | null) => (await stage.ask('/stats', { token })).status
+const statusWith = async (token: string | null) => (await server.ask('/stats', { token })).status
 
-test('the role read is refused by every route that changes something, before anything is done', async () => {
-  const changes = listRoutes(stage.app).filter((route) => !route.startsWith('GET '))
+test('every mutating route denies the read role before it runs any operation', async () => {
+  const changes = listRoutes(server.app).filter((route) => !route.startsWith('GET '))
   expect(changes.length).toBeGreaterThan(10)
   for (const route of changes) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
-    const { status, json } = await stage.ask(`/${path}`, { method, token: 'secret-of-bob', body: {} })
+    const { status, json } = await server.ask(`/${path}`, { method, token: 'secret-of-bob', body: {} })
     expect({ route, status, code: json.code }).toEqual({ route, status: 403, code: 'ROLE_INSUFFICIENT' })
   }
   expect(operations.asked).toEqual([])
-  expect(await stage.audit()).toMatchObject(changes.map(() => ({ who: 'bob', result: 'refused' })))
+  expect(await server.audit()).toMatchObject(changes.map(() => ({ who: 'bob', result: 'refused' })))
   expect(await statusWith('secret-of-bob')).toBe(200)
 })
 
-test('the role metrics is denied by every route of the API', async () => {
-  stage.operators.replace({ bob: { ...bob, role: 'metrics' } })
-  for (const route of listRoutes(stage.app)) {
+test('every admin API route denies the metrics role', async () => {
+  server.operators.replace({ bob: { ...bob, role: 'metrics' } })
+  for (const route of listRoutes(server.app)) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
-    const { status } = await stage.ask(`/${path}`, { method, token: 'secret-of-bob' })
+    const { status } = await server.ask(`/${path}`, { method, token: 'secret-of-bob' })
     expect({ route, status }).toEqual({ route, status: 403 })
   }
   expect(operations.asked).toEqual([])
-  expect(await stage.audit()).toContainEqual(expect.objectContaining({ action: 'export', result: 'refused' }))
+  expect(await server.audit()).toContainEqual(expect.objectContaining({ action: 'export', result: 'refused' }))
 })
 
-test('the audit says who exported what', async () => {
-  await stage.ask('/export?pins=production', { token: 'secret-of-bob' })
+test('the audit log records who exported what', async () => {
+  await server.ask('/export?pins=production', { token: 'secret-of-bob' })
   const target = expect.stringMatching(/^\d+ items with pins=production$/)
-  expect(await stage.audit()).toMatchObject([{ who: 'bob', action: 'export', target, result: 'done' }])
+  expect(await server.audit()).toMatchObject([{ who: 'bob', action: 'export', target, result: 'done' }])
 })
 
-test('the audit and the log name the operator, and never the token', async () => {
-  await stage.ask(`/jobs/${JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
-  await stage.ask(`/jobs/${JOB_ID}`, { method: 'DELETE' })
-  const audit = await stage.audit()
+test('the audit log and the request log name the operator, but never the token', async () => {
+  await server.ask(`/jobs/${JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
+  await server.ask(`/jobs/${JOB_ID}`, { method: 'DELETE' })
+  const audit = await server.audit()
   expect(audit).toMatchObject([
     { who: 'alice', result: 'done' },
     { who: 'admin.token', result: 'done' },
   ])
-  expect(stage.logText).toContain('"operator":"alice"')
-  expect(stage.logText + JSON.stringify(audit)).not.toContain('secret-of')
+  expect(server.logText).toContain('"operator":"alice"')
+  expect(server.logText + JSON.stringify(audit)).not.toContain('secret-of')
 })
 
-test('an operator who was removed is refused at once, and the others stay', async () => {
+test('a removed operator is denied immediately, and other operators keep their access', async () => {
   expect(await statusWith('secret-of-alice')).toBe(200)
-  stage.operators.replace({ bob })
+  server.operators.replace({ bob })
   expect(await statusWith('secret-of-alice')).toBe(401)
   expect(await statusWith('secret-of-bob')).toBe(200)
-  expect((await stage.ask('/stats')).status).toBe(200)
+  expect((await server.ask('/stats')).status).toBe(200)
 })
 
-test('neither a digest nor an empty token opens the API', async () => {
-  stage.operators.replace({ alice, unset: { sha256: hash('sha256', ''), role: 'write' } })
+test('the admin API accepts neither a token hash nor an empty token', async () => {
+  server.operators.replace({ alice, unset: { sha256: hash('sha256', ''), role: 'write' } })
   for (const token of [alice.sha256, '', null]) expect(await statusWith(token)).toBe(401)
 })

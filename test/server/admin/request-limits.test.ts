@@ -4,55 +4,55 @@ import { expect, test } from 'vitest'
 import { openAdminStage, TOKEN } from './admin-stage.ts'
 
 /** An operation that stays unfinished until it is released. */
-function createHeld<T>(result: T) {
+function createBlockedOperation<T>(result: T) {
   const running: (() => void)[] = []
   const run = () => new Promise<T>((resolve) => running.push(() => resolve(result)))
   return { running, run }
 }
 
-test('a large request waits for another one, and small requests pass both', async () => {
-  const { running, run: plan } = createHeld({ items: [], bytes: 0, unknownSizes: 0 })
-  await using stage = await openAdminStage({ warm: { plan, start: () => Promise.reject(new Error('not asked for')) } })
+test('a second large request waits for the first, while small requests proceed', async () => {
+  const { running, run: plan } = createBlockedOperation({ items: [], bytes: 0, unknownSizes: 0 })
+  await using server = await openAdminStage({ warm: { plan, start: () => Promise.reject(new Error('not asked for')) } })
   const body = `{"dryRun":true}${' '.repeat(21_000_000)}`
-  const answers = [1, 2].map(() => stage.ask('/warm', { method: 'POST', body }))
+  const responses = [1, 2].map(() => server.ask('/warm', { method: 'POST', body }))
   await expect.poll(() => running.length).toBe(1)
-  expect((await stage.ask('/verify', { method: 'POST', body: {} })).status).toBe(202)
+  expect((await server.ask('/verify', { method: 'POST', body: {} })).status).toBe(202)
   expect(running.length).toBe(1)
   running[0]?.()
   await expect.poll(() => running.length).toBe(2)
   running[1]?.()
-  expect(await Promise.all(answers)).toMatchObject([{ status: 200 }, { status: 200 }])
+  expect(await Promise.all(responses)).toMatchObject([{ status: 200 }, { status: 200 }])
 })
 
-test('clients that leave in the middle of their bodies give their shares back', async () => {
-  await using stage = await openAdminStage()
+test('a client that disconnects during its upload releases its share of the body budget', async () => {
+  await using server = await openAdminStage()
   const head = `POST /admin/api/v1/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer ${TOKEN}\r\nContent-Length: 20000000`
-  const sockets = [1, 2, 3, 4].map(() => connect(stage.port, '127.0.0.1'))
+  const sockets = [1, 2, 3, 4].map(() => connect(server.port, '127.0.0.1'))
   for (const socket of sockets) socket.write(`${head}\r\nExpect: 100-continue\r\n\r\n{`)
   await Promise.all(sockets.map((socket) => once(socket, 'data')))
   for (const socket of sockets) socket.destroy()
-  expect((await stage.ask('/verify', { method: 'POST', body: `{}${' '.repeat(21_000_000)}` })).status).toBe(202)
+  expect((await server.ask('/verify', { method: 'POST', body: `{}${' '.repeat(21_000_000)}` })).status).toBe(202)
 })
 
 test.each([
   ['larger than 32 MB', () => ' '.repeat(40_000_000)],
   ['more than 250000 JSON values', () => `{"providers":[${'{},'.repeat(200_000)}{}]}`],
-])('a client that sends all of a body is told that it is %s', async (problem, createBody) => {
-  await using stage = await openAdminStage()
-  const { status, json } = await stage.ask('/warm', { method: 'POST', body: createBody() })
+])('a fully uploaded body is rejected with the message "%s"', async (problem, createBody) => {
+  await using server = await openAdminStage()
+  const { status, json } = await server.ask('/warm', { method: 'POST', body: createBody() })
   expect([status, json.problems]).toEqual([400, [`body: ${problem}`]])
 })
 
-test('a third import waits until one of two has ended', async () => {
-  const { running, run: take } = createHeld({ items: [], changes: [], gaps: [] })
-  await using stage = await openAdminStage({ import: { take } })
+test('a third import waits until one of two running imports has ended', async () => {
+  const { running, run: take } = createBlockedOperation({ items: [], changes: [], gaps: [] })
+  await using server = await openAdminStage({ import: { take } })
   const headers = { 'content-type': 'application/x-tar' }
-  const answers = [1, 2, 3].map(() => stage.ask('/import', { method: 'POST', body: 'tar', headers }))
+  const responses = [1, 2, 3].map(() => server.ask('/import', { method: 'POST', body: 'tar', headers }))
   await expect.poll(() => running.length).toBe(2)
-  await stage.ask('/stats')
+  await server.ask('/stats')
   expect(running.length).toBe(2)
   running[0]?.()
   await expect.poll(() => running.length).toBe(3)
   for (const release of running) release()
-  expect((await Promise.all(answers)).map(({ status }) => status)).toEqual([200, 200, 200])
+  expect((await Promise.all(responses)).map(({ status }) => status)).toEqual([200, 200, 200])
 })

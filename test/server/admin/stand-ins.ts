@@ -47,7 +47,7 @@ export const heldPackage: CachedPackage = {
   ...usage,
 }
 
-const heldModule: CachedModule = {
+const sampleCachedModule: CachedModule = {
   item: 'registry.example.test/acme/vpc/aws 1.0.0',
   origin: 'registry.example.test',
   namespace: 'acme',
@@ -91,57 +91,61 @@ const statistics: Statistics = {
 
 const pinSet = { name: 'release', updatedAt: AT, items: ['registry.example.test/acme/widget'], held: 1, bytes: 100 }
 
-function known(id: string): void {
+function assertKnownJob(id: string): void {
   if (id !== JOB_ID) throw new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id)}`, { item: id })
 }
 
-async function* tellEnd(): AsyncGenerator<JobEvent> {
+async function* sampleEvents(): AsyncGenerator<JobEvent> {
   yield { event: 'job', data: job }
   yield { event: 'item', data: jobItem }
   yield { event: 'job', data: { ...job, state: 'done', finishedAt: AT } }
 }
 
-async function* tellTar(): AsyncGenerator<Uint8Array> {
+async function* sampleTar(): AsyncGenerator<Uint8Array> {
   yield Buffer.from('a tar')
 }
 
-/** Use cases that answer every question with one document of its shape; what they were asked is recorded. */
+/** Operations that return fixed sample results, and record their calls. */
 export function standIns(): Operations & { readonly asked: unknown[][] } {
-  const asked: unknown[][] = []
-  const tell = <T>(name: string, value: T, ...args: unknown[]): T => {
-    asked.push([name, ...args])
+  const calls: unknown[][] = []
+  const recordCall = <T>(name: string, value: T, ...args: unknown[]): T => {
+    calls.push([name, ...args])
     return value
   }
   return {
-    asked,
+    asked: calls,
     jobs: {
-      list: (page) => tell('jobs.list', { items: [job], next: JOB_ID }, page),
+      list: (page) => recordCall('jobs.list', { items: [job], next: JOB_ID }, page),
       get: (id) => {
-        known(id)
+        assertKnownJob(id)
         return job
       },
-      items: (id, page) => tell('jobs.items', { items: [jobItem] }, id, page),
-      events: () => tellEnd(),
+      items: (id, page) => recordCall('jobs.items', { items: [jobItem] }, id, page),
+      events: () => sampleEvents(),
       cancel: (id) => {
-        known(id)
-        return tell('jobs.cancel', { ...job, state: 'cancelled' as const }, id)
+        assertKnownJob(id)
+        return recordCall('jobs.cancel', { ...job, state: 'cancelled' as const }, id)
       },
     },
     warm: {
       plan: async (request) =>
-        tell('warm.plan', { items: [{ item: 'x', outcome: 'fetch' as const }], bytes: 0, unknownSizes: 1 }, request),
-      start: async (request) => tell('warm.start', job, request),
+        recordCall(
+          'warm.plan',
+          { items: [{ item: 'x', outcome: 'fetch' as const }], bytes: 0, unknownSizes: 1 },
+          request,
+        ),
+      start: async (request) => recordCall('warm.start', job, request),
     },
-    verify: { start: async (request) => tell('verify.start', { ...job, kind: 'verify' as const }, request) },
+    verify: { start: async (request) => recordCall('verify.start', { ...job, kind: 'verify' as const }, request) },
     stock: {
       listPackages: async (query) =>
-        tell('stock.listPackages', { items: [heldPackage], next: heldPackage.item }, query),
-      listModules: async (query) => tell('stock.listModules', { items: [heldModule] }, query),
+        recordCall('stock.listPackages', { items: [heldPackage], next: heldPackage.item }, query),
+      listModules: async (query) => recordCall('stock.listModules', { items: [sampleCachedModule] }, query),
     },
     repositories: {
-      list: async (query) => tell('repositories.list', { items: [] }, query),
+      list: async (query) => recordCall('repositories.list', { items: [] }, query),
       purge: async (address, options) =>
-        tell('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, options),
+        recordCall('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, options),
     },
     statistics: { read: () => statistics },
     wanted: {
@@ -158,19 +162,20 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     },
     origins: { list: () => [originState] },
     pins: {
-      list: (page) => tell('pins.list', { items: [pinSet] }, page),
+      list: (page) => recordCall('pins.list', { items: [pinSet] }, page),
       get: () => pinSet,
-      put: async (name, request) => tell('pins.put', { ...pinSet, name }, name, request),
-      edit: async (name) => tell('pins.edit', undefined, name),
-      delete: async (name) => tell('pins.delete', undefined, name),
+      put: async (name, request) => recordCall('pins.put', { ...pinSet, name }, name, request),
+      edit: async (name) => recordCall('pins.edit', undefined, name),
+      delete: async (name) => recordCall('pins.delete', undefined, name),
     },
     purge: {
-      purge: async (scope, options) => tell('purge', { removed: ['x'], pinned: ['y'], bytes: 100 }, scope, options),
+      purge: async (scope, options) =>
+        recordCall('purge', { removed: ['x'], pinned: ['y'], bytes: 100 }, scope, options),
     },
     cleanup: { run: async ({ dryRun }) => ({ dryRun, removed: ['x'], pinned: ['y'], bytes: 100, warnings: [] }) },
     refresh: {
       refresh: async (request) =>
-        tell(
+        recordCall(
           'refresh',
           { address: request.address, version: null, outcome: 'grown' as const, added: ['1.0.1'], changes: [] },
           request,
@@ -178,17 +183,17 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     },
     export: {
       prepare: async (selection) =>
-        tell('export', { items: 1, bytes: 100, warnings: [], gaps: 0, archive: () => tellTar() }, selection),
+        recordCall('export', { items: 1, bytes: 100, warnings: [], gaps: 0, archive: () => sampleTar() }, selection),
     },
     import: {
       take: async (archive) => {
-        for await (const piece of archive) asked.push(['import', piece.length])
+        for await (const chunk of archive) calls.push(['import', chunk.length])
         const items = [{ item: 'x', outcome: 'failed' as const, reason: 'it is damaged', code: 'CHECKSUM_MISMATCH' }]
         return { items, changes: [], gaps: [] }
       },
     },
     async publish({ version = '1.0.0' }, body) {
-      for await (const piece of body) asked.push(['publish', piece.length])
+      for await (const chunk of body) calls.push(['publish', chunk.length])
       return { address: 'tf.acme.example/team/tool', version, outcome: 'published', platforms: [], warnings: [] }
     },
     withPublished: async (page) => ({ ...page, uncached: [], warnings: [] }),
@@ -219,7 +224,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     policy: { listHidden: async () => ({ items: [] }) },
     explain: {
       explain: async (address, version) =>
-        tell(
+        recordCall(
           'explain',
           { address, version: version ?? null, summary: 'It is cached.', findings: [] },
           address,

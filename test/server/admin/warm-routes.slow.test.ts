@@ -69,28 +69,34 @@ async function readAudit({ dataDir }: TestMirror) {
   return text.split('\n').flatMap((line) => (line === '' ? [] : JSON.parse(line)))
 }
 
-describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
+describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   test('caches and pins a lock file for the platforms in the query', async () => {
     const result = await warm('pin=prod&platform=linux_amd64&platform=darwin_arm64', lockOf('alpha'))
     expect(result).toMatchObject({ exit: 0, state: 'done', items: [], pin: { name: 'prod', held: 2 } })
   })
 
   test.each([
-    ['all is there', lockOf('alpha'), 'wait=true', [], 0],
+    ['every provider exists', lockOf('alpha'), 'wait=true', [], 0],
     ['a provider is missing', lockOf('alpha', 'none'), 'wait=true', [], 1],
-    ['a dry run finds that', lockOf('none'), 'wait=true&dryRun=true', ['--dry-run'], 1],
+    ['a dry run finds a missing provider', lockOf('none'), 'wait=true&dryRun=true', ['--dry-run'], 1],
     ['something is not covered', lockOf('alpha'), 'wait=true&client=tofu', ['--for', 'tofu'], 0],
-    ['it is also strict', lockOf('alpha'), 'strict=true&client=tofu', ['--for', 'tofu', '--strict'], 1],
+    [
+      'something is not covered in strict mode',
+      lockOf('alpha'),
+      'strict=true&client=tofu',
+      ['--for', 'tofu', '--strict'],
+      1,
+    ],
     ['nothing is locked', lockOf(), 'strict=true', ['--strict'], 0],
     ['there is nothing to pin', lockOf(), 'pin=empty', ['--pin', 'empty'], 1],
-  ])('ends like the command if %s', async (_, lock, query, flags, fails) => {
+  ])('curl succeeds or fails like the warm command if %s', async (_, lock, query, flags, fails) => {
     const { file, ended } = await post(query, lock)
     const { code, body } = await ended
     const command = await operate(mirror, 'warm', '--lock-file', file, ...flags)
     expect([code, command.code !== 0], body).toEqual([fails * 22, fails === 1])
   })
 
-  test('names what failed, and only adds to the pin set then', async () => {
+  test('a partly failed warm lists the failed items, and only adds to the pin set', async () => {
     await warm('pin=partial', lockOf('alpha'))
     expect(await warm('pin=partial', lockOf('alphabet', 'none'))).toMatchObject({
       code: 'WARM_FAILED',
@@ -99,13 +105,13 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     })
   })
 
-  test('blames the items and not the pin if nothing could be fetched', async () => {
+  test('reports the failed items instead of a pin error if nothing could be fetched', async () => {
     const { error, pin } = await warm('pin=unwritten', lockOf('none'))
     expect([error, pin]).toEqual([expect.stringContaining('could not be fetched'), undefined])
   })
 
   test.each(['curl', 'command'])(
-    'marks the earlier set as incomplete if nothing could be fetched: %s',
+    'marks the existing pin set as incomplete if nothing could be fetched: %s',
     async (name) => {
       const file = join(mirror.folder, 'next-week.hcl')
       const exportStrictly = () => operate(mirror, 'export', `${file}.tar`, '--pins', name, '--strict')
@@ -120,7 +126,7 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     },
   )
 
-  test('explains a body that is no usable lock file, and warns of one without providers', async () => {
+  test('explains why a body is not a usable lock file, and warns if it has no providers', async () => {
     expect((await warm('wait=true', lockOf('alpha'), { as: '--data' })).error).toContain('--data-binary')
     expect((await warm('', Buffer.from(`\ufeff${lockOf('alpha')}`, 'utf16le'))).error).toContain('UTF-16')
     expect((await warm('', '{ "providers": [] }\n')).error).toContain('expected application/json')
@@ -128,7 +134,7 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     expect((await warm('wait=true', lockOf())).warnings).toEqual([expect.stringContaining('nothing to warm')])
   })
 
-  test('pins although the connection was dropped', async () => {
+  test('pins the warmed items even if the client disconnects', async () => {
     const { child, ended, release } = await postStuck('dropped')
     child.kill()
     await ended
@@ -136,7 +142,7 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     await pinned('dropped').toEqual([itemOf('dropped')])
   })
 
-  test('unpins nothing that a later request has pinned meanwhile', async () => {
+  test('a slow warm job keeps the pins that a later request has added', async () => {
     const { ended, release } = await postStuck('overtaken')
     await askAdmin(mirror, '/pins/overtaken', { method: 'PUT', body: { items: [itemOf('alpha')] } })
     release()
@@ -170,7 +176,7 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     expect((await askAdmin(mirror, '/pins/cancelled')).status).toBe(404)
   })
 
-  test('fails when the mirror stops, which pins after its restart', async () => {
+  test('a waiting request fails when the mirror stops, and the job pins after the restart', async () => {
     const { ended, release } = await postStuck('stopped')
     await mirror.stop()
     expect(await ended).toEqual({ code: 22, body: expect.stringContaining('JOB_UNFINISHED') })
@@ -179,7 +185,7 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
     await pinned('stopped').toEqual([itemOf('stopped')])
   })
 
-  test('is audited and pinned although the mirror was killed while the request waited', async () => {
+  test('a warm is audited and pinned even if the mirror is killed while the request waits', async () => {
     await using own = await spawnMirror({ origin })
     const { ended, release } = await postStuck('killed', own)
     await expect.poll(async () => (await readAudit(own)).map(({ action }) => action)).toEqual(['pin', 'warm'])
@@ -191,9 +197,9 @@ describe.runIf(hasPrograms('curl'))('a warm with one call of curl', () => {
   })
 })
 
-describe('the options of a warm', () => {
+describe('POST /warm options', () => {
   const providers = [{ source: 'acme/alpha' }]
-  const ask = (query: string, body: object, token?: string) =>
+  const postWarm = (query: string, body: object, token?: string) =>
     askAdmin(mirror, `/warm?${query}`, { method: 'POST', body, ...(token && { token }) })
 
   test.each([
@@ -208,12 +214,12 @@ describe('the options of a warm', () => {
     ['pin=a&dryRun=true', { providers }, 400],
     ['pin=No/Name', { providers }, 400],
     ['wiat=true', { providers }, 400],
-  ])('?%s with %j has the status %i', async (query, body, status) => {
-    expect((await ask(query, body)).status).toBe(status)
+  ])('/warm?%s with the body %j responds with %i', async (query, body, status) => {
+    expect((await postWarm(query, body)).status).toBe(status)
   })
 
-  test('let no one pin who may not change pin sets', async () => {
-    expect((await ask('pin=denied', { providers }, READER)).status).toBe(403)
+  test('a read-only operator cannot pin through /warm', async () => {
+    expect((await postWarm('pin=denied', { providers }, READER)).status).toBe(403)
     expect((await readAudit(mirror)).at(-1)).toMatchObject({ who: 'reader', result: 'refused' })
   })
 })
@@ -243,7 +249,7 @@ describe('addresses in the API', () => {
     },
   )
 
-  test('filter lists in any letter case', async () => {
+  test('package list filters are case-insensitive', async () => {
     const { json } = await askAdmin(mirror, '/packages?origin=Registry.Terraform.io&namespace=Acme&type=Alpha')
     expect(json.items).toHaveLength(2)
   })

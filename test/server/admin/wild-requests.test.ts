@@ -3,24 +3,24 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type AdminStage, openAdminStage } from './admin-stage.ts'
 import { type ApiDocument, wildRequest } from './wild-requests.ts'
 
-let stage: AdminStage
+let server: AdminStage
 let document: ApiDocument
 
 beforeAll(async () => {
-  stage = await openAdminStage()
-  document = (await stage.ask('/openapi.json')).json
+  server = await openAdminStage()
+  document = (await server.ask('/openapi.json')).json
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => server[Symbol.asyncDispose]())
 
-test('no request gives 500; every refusal is a problem with a code and the id of the request', async () => {
+test('no fuzzed request causes a 5xx, and every error response has a code and a request ID', async () => {
   const statuses = new Map<number, number>()
   const property = fc.asyncProperty(wildRequest(document), async ({ method, path, headers, body }) => {
     const hasBody = body !== undefined && body !== '' && method !== 'GET' && method !== 'HEAD'
     const {
       status,
       json,
-      headers: answered,
-    } = await stage.ask(`/${path}`, {
+      headers: responseHeaders,
+    } = await server.ask(`/${path}`, {
       method,
       headers,
       ...(hasBody ? { body } : {}),
@@ -29,10 +29,10 @@ test('no request gives 500; every refusal is a problem with a code and the id of
     expect(status).toBeLessThan(500)
     if (status < 400 || method === 'HEAD') return
     expect(json).toMatchObject({ error: expect.any(String), code: expect.stringMatching(/^[A-Z_]+$/) })
-    expect(json.request_id).toBe(answered['x-request-id'])
+    expect(json.request_id).toBe(responseHeaders['x-request-id'])
   })
   await fc.assert(property, { numRuns: 3_000 })
-  // Else nothing but refusals of the outermost kind would be tested.
+  // Make sure that the requests get past the first checks often enough.
   for (const status of [200, 202, 400, 404, 405]) expect(statuses.get(status), String(status)).toBeGreaterThan(20)
-  expect(stage.logText).not.toContain('"level":"error"')
+  expect(server.logText).not.toContain('"level":"error"')
 }, 120_000)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 
-/** A request to the admin API, as nobody should send it. */
+/** A generated, often malformed request to the admin API. */
 export interface WildRequest {
   readonly method: string
   /** From the root, with the query. */
@@ -9,7 +9,7 @@ export interface WildRequest {
   readonly body?: string
 }
 
-/** What an OpenAPI document says, as far as requests are made of it. */
+/** The parts of an OpenAPI document that are needed to generate requests. */
 export interface ApiDocument {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> }
@@ -32,8 +32,8 @@ interface Schema {
   readonly maximum?: number
 }
 
-/** Words that mean something here, and bytes that mean something elsewhere. */
-const telling = fc.constantFrom(
+/** Strings that are meaningful to the mirror, and strings that often break parsers. */
+const interestingText = fc.constantFrom(
   ...['registry.example.test', 'acme', 'widget', 'acme/widget', 'registry.example.test/acme/widget', 'acme/vpc/aws'],
   ...['1.0.0', '~> 1.0', 'latest', '>= 1, < 2', '= 1', 'v1', '1.0.0-rc.1+build', 'linux_amd64', '*', 'main.tf', ''],
   ...['registry.example.test/acme/widget 1.0.0 linux_amd64', 'registry.example.test/acme/vpc/aws 1.0.0', 'release'],
@@ -44,9 +44,13 @@ const telling = fc.constantFrom(
   'provider "x" {',
   '{"module":[{"a":{"source":"acme/vpc/aws"}}]}',
 )
-const text = fc.oneof({ weight: 3, arbitrary: telling }, fc.string({ unit: 'binary', maxLength: 40 }), fc.string())
+const text = fc.oneof(
+  { weight: 3, arbitrary: interestingText },
+  fc.string({ unit: 'binary', maxLength: 40 }),
+  fc.string(),
+)
 
-/** Any request: to a route with what fits its schemas, with something else in one place, or to nowhere. */
+/** Generates requests that fit a route's schemas, requests with invalid parts, and requests for unknown paths. */
 export function wildRequest(document: ApiDocument): fc.Arbitrary<WildRequest> {
   const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, operation]) => ({ path, method: method.toUpperCase(), operation })),
@@ -81,14 +85,14 @@ function mostly<T>(usual: fc.Arbitrary<T>, other: fc.Arbitrary<T>): fc.Arbitrary
 }
 
 const header = fc.stringMatching(/^[\x21-\x7e]{0,60}$/)
-/** Encoded as a client would, or put in as it is. */
+/** A path segment, either percent-encoded or raw. */
 const segment = fc.oneof(
   { weight: 5, arbitrary: text.map((part) => encodeURIComponent(part.toWellFormed())) },
   fc.webSegment(),
   fc.stringMatching(/^[\x21-\x7e]{0,30}$/),
 )
 
-/** A request line can hold nothing else. */
+/** A request line can contain only printable ASCII. */
 function toAscii(path: string): string {
   return path.startsWith('/') ? path.replaceAll(/[^\x21-\x7e]/g, '_') : `/${path.replaceAll(/[^\x21-\x7e]/g, '_')}`
 }
@@ -125,7 +129,7 @@ function bodyOf(schema: Schema, document: ApiDocument): fc.Arbitrary<string> {
   return mostly(fromSchema(schema, document), fc.jsonValue()).map((value) => JSON.stringify(value))
 }
 
-/** A value of a schema; now and then, anywhere in it, something else. */
+/** Generates a value that fits the schema, with an occasional invalid value at any depth. */
 function fromSchema(schema: Schema, document: ApiDocument): fc.Arbitrary<unknown> {
   const { $ref, type, properties, items, additionalProperties, minimum = -3, maximum = 1_000 } = schema
   if ($ref !== undefined) return fromSchema(document.components.schemas[$ref.split('/').at(-1) ?? ''] ?? {}, document)

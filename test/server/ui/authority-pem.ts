@@ -1,4 +1,4 @@
-/** A certificate authority as the mirror makes them; its key is gone. */
+/** A CA certificate like those that the mirror creates. Its private key was discarded. */
 export const AUTHORITY_PEM = `-----BEGIN CERTIFICATE-----
 MIIB6zCCAZKgAwIBAgIQeODWyxVHqtOjRaVH6qNM4jAKBggqhkjOPQQDAjAqMSgw
 JgYDVQQDEx9UZXJyYW1pcnJvciBwcml2YXRlIENBIGVhYTM0Y2UyMB4XDTI2MTEz

@@ -3,7 +3,7 @@ import { delimiter, join } from 'node:path'
 import { type Browser, type BrowserContext, type BrowserContextOptions, chromium, type Page } from 'playwright-core'
 import { requires } from '../../prerequisites.ts'
 
-/** Nothing but what the test asks for: no network of its own, no display, no rights that containers lack. */
+/** No background network traffic, no display, and no privileges that containers lack. */
 const ARGUMENTS = [
   '--headless',
   '--no-sandbox',
@@ -15,15 +15,15 @@ const ARGUMENTS = [
   '--disable-sync',
 ]
 
-/** Path of Debian's `chromium`, or undefined with a loud line if it is not on the PATH. */
+/** Returns the path of Debian's `chromium`. If it is not on the PATH, reports that and returns undefined. */
 export function chromiumAvailable(): string | undefined {
-  for (const folder of (process.env.PATH ?? '').split(delimiter)) {
-    const path = join(folder, 'chromium')
+  for (const directory of (process.env.PATH ?? '').split(delimiter)) {
+    const path = join(directory, 'chromium')
     try {
       accessSync(path, constants.X_OK)
       return path
     } catch {
-      // Not in this folder.
+      // Not in this directory.
     }
   }
   requires('chromium', false)
@@ -37,15 +37,15 @@ export async function launchBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath, args: ARGUMENTS })
 }
 
-/** A page and all that went wrong on it. */
+/** A browser page, and the errors that occurred on it. */
 export interface WatchedPage extends AsyncDisposable {
   readonly page: Page
   readonly context: BrowserContext
-  /** Console messages (those on the policy among them), exceptions and failed requests. */
+  /** Console messages (including CSP violations), exceptions and failed requests. */
   readonly problems: readonly string[]
 }
 
-/** Opens an address in a context of its own, which is closed with the page. */
+/** Opens a URL in its own browser context, which is closed with the page. */
 export async function openPage(
   browser: Browser,
   url: string,

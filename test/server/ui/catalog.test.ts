@@ -66,12 +66,12 @@ describe('the catalog', () => {
   test.each([
     ['/providers/', 'browse/providers'],
     [`/providers/${HOST}/acme/widget/`, WIDGET.slice(1)],
-  ])('is where %s leads a browser, but no client', async (path, target) => {
+  ])('redirects a browser from %s to the catalog, but gives other clients ROUTE_NOT_FOUND', async (path, target) => {
     expect((await visit(mirror, path)).headers.location).toBe(mirror.url + target)
     expect((await mirror.ask(path)).json().code).toBe('ROUTE_NOT_FOUND')
   })
 
-  test('serves more concurrent views of a module than it renders at a time', async () => {
+  test('serves 40 concurrent views of a module page', async () => {
     const views = Array.from({ length: 40 }, () => visit(mirror, `/browse/modules/${HOST}/acme/net/aws`))
     expect(new Set((await Promise.all(views)).map(({ status }) => status))).toEqual(new Set([200]))
   })
@@ -81,7 +81,7 @@ describe('the catalog', () => {
     `/browse/providers?${new URLSearchParams({ q: `">${MARKUP}`, origin: MARKUP })}`,
     WIDGET,
     `/browse/modules/${HOST}/acme/net/aws`,
-  ])('shows planted markup as text at %s', async (path) => {
+  ])('escapes injected HTML at %s', async (path) => {
     const { html } = await visit(mirror, path)
     expect(html).toContain('&lt;script&gt;alert(1)')
     expect(html).not.toMatch(/<img|<script>alert|href="javascript/)
@@ -93,11 +93,13 @@ describe('the catalog', () => {
     `/browse/modules/${HOST}/acme/widget`,
     '/browse/repositories/a/b',
     '/browse/providers/a/b/%C3',
-  ])('has nothing at %s', async (path) => expect((await visit(mirror, path)).status).toBeOneOf([400, 404]))
+  ])('responds with 400 or 404 to the invalid catalog path %s', async (path) =>
+    expect((await visit(mirror, path)).status).toBeOneOf([400, 404]),
+  )
 })
 
 describe('the manual', () => {
-  test('has no link to a page or heading that does not exist', async () => {
+  test('the manual has no broken links to pages or headings', async () => {
     const pages = new Map<string, string>()
     const links = new Set(['/docs/'])
     for (const link of links) {
@@ -116,14 +118,14 @@ describe('the manual', () => {
     )
   }, 120_000)
 
-  test('has the index of the README, with links that work behind a path prefix', async () => {
+  test('the manual index matches the README, and its links work behind a path prefix', async () => {
     const [index, readme] = await Promise.all([visit(mirror, '/docs/'), visit(mirror, '/README.md')])
     expect(readme.text).toContain(`Documentation ${index.text.split(' Search ')[1]}`)
     expect(index.html).toContain('href="../docs/configuration.md"')
     expect(index.html).toContain('action="../docs/"')
   })
 
-  test('links a search result to its section, marks the words, and shows the query as text', async () => {
+  test('manual search links to the section, highlights the matches, and escapes the query', async () => {
     expect((await visit(mirror, '/docs/?q=not_cached')).html).toMatch(
       /href="\.\.\/docs\/[\w-]+\.md#[\w-]+".*\n<p><mark>NOT_CACHED<\/mark>/,
     )
@@ -132,14 +134,14 @@ describe('the manual', () => {
     expect(html).not.toMatch(/<img|<script>alert/)
   })
 
-  test('leads a browser from a former page to the current one', async () => {
+  test('redirects a browser from a moved manual page to its new location', async () => {
     expect((await visit(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
     const { location } = (await visit(mirror, '/docs/git-sandbox.md')).headers
     expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
   })
 })
 
-describe('who sees what', () => {
+describe('catalog visibility', () => {
   test('a policy hides names and versions from lists, searches, suggestions and pages', async () => {
     await mirror.reload({ ...ALL, ...twoTeams(), policy: { versions: { '*/acme/widget': '< 1.1' } } })
     const seen = async (path: string, team = 'blue') => (await visit(mirror, path, as(team))).text
@@ -160,7 +162,7 @@ describe('who sees what', () => {
     expect((await mirror.ask(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
   })
 
-  test('a version that waits for its minimum age is shown with its day', async () => {
+  test('a version below the minimum age is shown with the date when it becomes available', async () => {
     await mirror.reload({ ...ALL, policy: { minimumAge: '3d' } })
     for (const [version, days] of [
       ['1.0.0', 30],
@@ -176,7 +178,7 @@ describe('who sees what', () => {
     await expect.poll(async () => (await visit(mirror, WIDGET)).text).toMatch(/2\.0\.0 Available on/)
   })
 
-  test('an open mirror lists only the public registries by default', async () => {
+  test('a mirror without auth lists only the public registries by default', async () => {
     await mirror.reload({})
     await mirror.restart()
     const { text } = await visit(mirror, '/browse/providers')

@@ -57,16 +57,19 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
-describe('access', () => {
-  test.each([...Object.entries(ROLES), ['red', false] as const])('the token %s may look: %s', async (name, may) => {
-    const { open } = await signIn(mirror, tokenOf(name))
-    for (const page of PAGES) expect((await open(page)).status, page).toBe(may ? 200 : 401)
-    const denied = name in ROLES ? 403 : 401
-    for (const token of [tokenOf(name), issuer.jwt({ role: name })])
-      expect((await askAdmin(mirror, '/audit', { token })).status).toBe(may ? 200 : denied)
-  })
+describe('console access by role', () => {
+  test.each([...Object.entries(ROLES), ['red', false] as const])(
+    'the token %s can read the console and the audit log: %s',
+    async (name, may) => {
+      const { open } = await signIn(mirror, tokenOf(name))
+      for (const page of PAGES) expect((await open(page)).status, page).toBe(may ? 200 : 401)
+      const denied = name in ROLES ? 403 : 401
+      for (const token of [tokenOf(name), issuer.jwt({ role: name })])
+        expect((await askAdmin(mirror, '/audit', { token })).status).toBe(may ? 200 : denied)
+    },
+  )
 
-  test('no page has a secret, the hash of a token, or planted markup', async () => {
+  test('no console page contains a secret, a token hash or injected HTML', async () => {
     const tokens = [
       await readToken(mirror),
       ...['red', 'blue', 'revoked', 'expired', ...Object.keys(ROLES)].map(tokenOf),
@@ -82,8 +85,8 @@ describe('access', () => {
   })
 })
 
-describe('the views of the configuration', () => {
-  test('show each token with its policy or role, its state and its last valid day', async () => {
+describe('the configuration pages of the console', () => {
+  test('the tokens page shows the policy or role, state and last valid day of each token', async () => {
     const { text } = await reader.open('tokens')
     expect(text).toMatch(/revoked Global only Revoked .* expired red Expired Jan 1, 2020 23:59/)
     expect(text).toMatch(
@@ -91,7 +94,7 @@ describe('the views of the configuration', () => {
     )
   })
 
-  test('show identities with their claims, and policies with whom they apply to', async () => {
+  test('the console shows identities with their claims, and who each policy applies to', async () => {
     expect((await reader.open('identities')).text).toMatch(
       /ci used for sign-in https:.* ref: refs\/heads\/main red None/,
     )
@@ -100,13 +103,13 @@ describe('the views of the configuration', () => {
     expect(text).toMatch(/Clients without credentials .* Git repositories None/)
   })
 
-  test('show pin sets with their entries', async () => {
+  test('the console shows pin sets with their entries', async () => {
     expect((await reader.open('pins')).text).toMatch(/base Today \S+ 2 1 /)
     expect((await reader.open('pin-set?name=base')).text).toMatch(/acme\/absent All versions acme\/widget 1\.9\.0/)
     expect((await reader.open('pin-set?name=other')).status).toBe(404)
   })
 
-  test('follow a reload, but not one that was rejected', async () => {
+  test('the access pages reflect a configuration reload, but not a rejected one', async () => {
     const soon = new Date(Date.now() + 5.5 * 86_400_000).toISOString()
     const { admin, auth } = configWith()
     const changed = configWith(
@@ -133,14 +136,14 @@ describe('the views of the configuration', () => {
   })
 })
 
-describe('usage', () => {
-  test('by version counts all callers, and has the newest version first', async () => {
+describe('the usage page', () => {
+  test('usage grouped by version counts all callers, and lists the newest version first', async () => {
     const { text } = await reader.open('usage?group=version')
     expect(text).toMatch(/widget 1\.10\.0 1 caller red .* acme\/widget 1\.9\.0 61 callers .* and 58 more/)
     expect(text).not.toContain('replica')
   })
 
-  test('as CSV has more rows than a page, follows the filters, and has no formula', async () => {
+  test('the usage CSV has all filtered rows without paging, and neutralizes formulas', async () => {
     const headers = { cookie: reader.cookie }
     const response = await askAdmin(mirror, '//console/usage-csv?version=1.9', { token: null, headers })
     const lines = response.text.split('\r\n')
@@ -150,7 +153,7 @@ describe('usage', () => {
   })
 })
 
-describe('the color of an item', () => {
+describe('the status color on an item page', () => {
   const colorsOf = async (q: string) => {
     const { html } = await reader.open(`item?${new URLSearchParams({ q })}`)
     const steps = [...html.matchAll(/<li class="(\w+)">.*?<h3>(.*?)<\/h3>/gs)].map(([, color, step]) => [step, color])
@@ -162,12 +165,12 @@ describe('the color of an item', () => {
     [{ versions: { '*/acme/widget': '!= 1.10.0' } }, 'acme/widget 1.10.0', 'bad'],
     [{ versions: { '*/acme/widget': '> 2.0' } }, 'acme/widget', 'bad'],
     [{ providers: { exclude: ['*/acme/widget'] } }, 'acme/widget', 'bad'],
-  ])('under the policy %j, %s is %s', async (policy, q, color) => {
+  ])('under the policy %j, the page of %s shows the status %s', async (policy, q, color) => {
     await mirror.reload(configWith({ policy }))
     expect(await colorsOf(q)).toMatchObject({ item: color, 'Is it allowed here?': color })
   })
 
-  test('a bad signature is red, also after a restart', async () => {
+  test('an item with a bad signature is shown in red, even after a restart', async () => {
     const red = { item: 'bad', 'Was it verified?': 'bad' }
     await mirror.version('acme/forged', '1.0.0')
     expect(await colorsOf('acme/forged 1.0.0')).toMatchObject(red)
@@ -176,7 +179,7 @@ describe('the color of an item', () => {
     for (const q of ['acme/forged 1.0.0', 'acme/forged']) expect(await colorsOf(q)).toMatchObject(red)
   })
 
-  test('a signature that was repaired is no longer red', async () => {
+  test('an item is no longer shown in red once its signature is fixed', async () => {
     await origin.publish({ provider: 'acme/forged', version: '1.0.0', platforms: [LINUX] })
     await mirror.version('acme/forged', '1.0.0')
     expect(await colorsOf('acme/forged 1.0.0')).toMatchObject({ 'Was it verified?': 'ok' })

@@ -2,7 +2,7 @@ import { askAdmin } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { mainText } from './visit.ts'
 
-/** Sends a form to the console, as a browser on its own pages does. */
+/** Posts a form with the headers that a browser sends from a console page. */
 export function postForm(
   mirror: TestMirror,
   page: string,
@@ -18,7 +18,7 @@ export function postForm(
   return askAdmin(mirror, `//console/${page}`, { method: 'POST', token: null, body, headers: { ...own, ...headers } })
 }
 
-/** Signs in to the console, and returns what a browser without JavaScript can do there. */
+/** Returns a client that acts like a browser without JavaScript. */
 export async function signIn(mirror: TestMirror, token: string) {
   const [cookie = ''] = (await postForm(mirror, 'sign-in', { token })).headers['set-cookie']?.[0]?.split(';') ?? []
   async function open(page: string, at = mirror) {

@@ -60,7 +60,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => opened.disposeAsync())
 
-describe('access', () => {
+describe('console sessions', () => {
   test.each([
     '',
     'items',
@@ -70,7 +70,7 @@ describe('access', () => {
     'caller?name=red',
     'item?q=acme/widget',
     'purge?q=acme/widget',
-  ])('without a session, "%s" is the sign-in form', async (page) => {
+  ])('the page "%s" shows the sign-in form without a session', async (page) => {
     const { status, text } = await askAdmin(mirror, `//console/${page}`, { token: null })
     expect([status, mainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
   })
@@ -89,7 +89,7 @@ describe('access', () => {
   test.each([
     ['scraper', 403],
     ['red', 401],
-  ])('the token %s gets no session', async (name, expected) => {
+  ])('the token %s cannot sign in to the console', async (name, expected) => {
     const { status, headers } = await postForm(mirror, 'sign-in', { token: tokenOf(name) })
     expect([status, headers['set-cookie']]).toEqual([expected, undefined])
   })
@@ -98,7 +98,7 @@ describe('access', () => {
     ['item?q=a%2Fb', './item?q=a%2Fb'],
     ['//elsewhere.example', './'],
     ['https://elsewhere.example', './'],
-  ])('after signing in, %s leads to %s', async (next, location) => {
+  ])('signing in with next=%s redirects to %s', async (next, location) => {
     const { headers } = await postForm(mirror, 'sign-in', { token: tokenOf('oncall'), next })
     expect([headers.location, headers['set-cookie']?.[0]]).toEqual([
       location,
@@ -106,12 +106,12 @@ describe('access', () => {
     ])
   })
 
-  test('after a form without a session, signing in leads to the overview', async () => {
+  test('signing in after a POST without a session leads to the overview', async () => {
     const { status, text } = await postForm(mirror, 'cancel', { id: 'x' })
     expect([status, text]).toEqual([401, expect.stringContaining('name="next" value=""')])
   })
 
-  test('a session opens neither the API nor the metrics', async () => {
+  test('a console session grants no access to the admin API or the metrics', async () => {
     for (const path of ['/stats', '//metrics', '//console/../metrics'])
       expect((await askAdmin(mirror, path, { token: null, headers: { cookie: writer.cookie } })).status).toBe(401)
   })
@@ -121,13 +121,13 @@ describe('access', () => {
     [{}, { origin: 'http://elsewhere.example' }],
     [{}, { origin: 'null' }],
     [{}, { 'sec-fetch-site': 'same-site' }],
-  ])('a form with %j and the headers %j changes nothing', async (fields, headers) => {
+  ])('CSRF protection rejects a form with the fields %j and the headers %j', async (fields, headers) => {
     expect((await writer.post('purge', { q: 'acme/widget', ...fields }, headers)).status).toBe(400)
     expect(await lastAudit()).toMatchObject({ who: 'oncall', action: 'purge', result: 'refused' })
     expect((await askAdmin(mirror, '/packages')).json.items).toHaveLength(2)
   })
 
-  test('a read-only operator sees no action, and can send none', async () => {
+  test('a read-only operator sees no actions, and cannot submit any', async () => {
     const reader = await signIn(mirror, tokenOf('auditor'))
     for (const page of ['jobs', 'item?q=acme/widget']) {
       const { html, text } = await reader.open(page)
@@ -138,7 +138,7 @@ describe('access', () => {
       expect((await reader.post(action, { q: 'acme/widget', text: 'acme/widget' })).status, action).toBe(403)
   })
 
-  test('a session ends with its token, and by signing out', async () => {
+  test('a session ends when its token is removed, or when the operator signs out', async () => {
     const [reader, other] = [await signIn(mirror, tokenOf('auditor')), await signIn(mirror, tokenOf('oncall'))]
     await mirror.reload(configWith({}, { oncall: 'write' }))
     await other.post('sign-out', {})
@@ -148,8 +148,8 @@ describe('access', () => {
   })
 })
 
-describe('the overview', () => {
-  test('names caller, cause and remedy of rejections, and the rule that hides an item', async () => {
+describe('the overview page', () => {
+  test('shows the caller, cause and remedy of each rejection, and the rule that hides an item', async () => {
     const { text } = await writer.open('')
     expect(text).toMatch(/1 thing needs attention.*acme\/forged 1\.0\.0 failed verification/)
     expect(text).toMatch(/red\/widget for blue .* hidden by policies\.blue\.providers.* change the policy/)
@@ -165,17 +165,17 @@ describe('the overview', () => {
     `usage?version=${encodeURIComponent(MARKUP)}`,
     `search?q=${encodeURIComponent(MARKUP)}`,
     `caller?name=${encodeURIComponent(MARKUP)}`,
-  ])('shows planted markup as text at "%s"', async (page) => {
+  ])('escapes injected HTML on the console page "%s"', async (page) => {
     const { html } = await writer.open(page)
     expect(html).toContain('&lt;img src=x')
     expect(html).not.toMatch(/<img|<script>alert/)
   })
 })
 
-describe('the search', () => {
+describe('console search', () => {
   const search = (q: string) => writer.open(`search?${new URLSearchParams({ q })}`)
 
-  test('finds each ID of a request that failed repeatedly, and points to the log for others', async () => {
+  test('finds every request ID of a repeated failure, and points to the log for unknown IDs', async () => {
     const ids = []
     for (let round = 0; round < 3; round++)
       ids.push((await mirror.index('acme/absent', job('acme/retry'))).headers['x-request-id'])
@@ -192,7 +192,7 @@ describe('the search', () => {
     expect((await search('billing')).text).toMatch(/for acme\/billing .* Subject job-17: ci requires ref to match/)
   })
 
-  test('lists what an ambiguous text matches, and queries no origin', async () => {
+  test('lists all matches of an ambiguous search, and queries no origin', async () => {
     const before = origin.requests.length
     expect((await search('acme/shop')).text).toMatch(/^ Search .* Callers .* acme\/shop .* acme\/widget 4\.1\.0 Fetch/)
     expect((await search('acme/payments')).text).toMatch(/Nothing matches .* If you mean the provider/)
@@ -201,16 +201,19 @@ describe('the search', () => {
     expect(origin.requests).toHaveLength(before)
   })
 
-  test.each(['acme/widget 9.9.9', 'acme/net/aws', `${HOST}/acme/unknown`])('leads straight to %s', async (q) => {
-    expect((await search(q)).text).toContain('Is it allowed here?')
-  })
+  test.each(['acme/widget 9.9.9', 'acme/net/aws', `${HOST}/acme/unknown`])(
+    'searching for %s opens its item page directly',
+    async (q) => {
+      expect((await search(q)).text).toContain('Is it allowed here?')
+    },
+  )
 
-  test('does not take a project for the provider of the same name', async () => {
+  test('does not confuse a project with a provider of the same name', async () => {
     await mirror.index('acme/widget', job('acme/forged'))
     expect((await search('acme/forged')).text).toMatch(/^ Search .* Callers .* Items/)
   })
 
-  test('a caller’s page has the version lists that it got, even from memory', async () => {
+  test('the caller page lists version list requests, including those served from memory', async () => {
     await mirror.index('acme/widget')
     await usage('')
     clock.advance(120_000)
@@ -221,14 +224,14 @@ describe('the search', () => {
     expect((await writer.open('item?q=acme/widget')).html).not.toContain('class="warn')
   })
 
-  test('leaves out the failures that doctor provokes', async () => {
+  test('omits the failures that doctor probes cause on purpose', async () => {
     await mirror.index('acme/probed', { headers: { [PROBE_HEADER]: '1' } })
     expect((await search('probed')).text).toContain('Nothing matches')
   })
 })
 
-describe('who uses what', () => {
-  test('tells tokens, addresses and the projects of one identity apart', async () => {
+describe('usage tracking', () => {
+  test('distinguishes callers by token, IP address and OIDC project', async () => {
     const onFour = [`4.1.0 ${MARKUP}`, '4.1.0 acme/shop', '4.1.0 red']
     expect(await usage('address=acme/widget&version=4.x')).toEqual(onFour)
     expect(await usage('address=widget&version=%3C+5')).toEqual(onFour)
@@ -239,30 +242,30 @@ describe('who uses what', () => {
     )
   })
 
-  test('counts a client that has the archive already, and saves that without waiting for the minute', async () => {
+  test('counts a download metadata request as a fetch, and saves it before the periodic save', async () => {
     await mirror.ask(`/v1/providers/${HOST}/acme/widget/5.0.0/download/linux/amd64`, as('red'))
     await expect.poll(() => readState('activity'), { timeout: 20_000 }).toContain('acme/widget 5.0.0","caller":"red"')
   })
 
-  test('says how far back the history reaches', async () => {
+  test('reports how far back the usage history reaches', async () => {
     const { coverage } = JSON.parse(await operate(mirror, 'usage', 'unused', '--json'))
     expect(coverage).toMatchObject({ since: expect.any(String), droppedUntil: null })
     expect((await writer.open('usage?address=unused')).text).toMatch(/reaches back to .*; no entry was dropped/)
   })
 
-  test('notices a job whose request is answered from memory', async () => {
-    const ask = job('acme/nightly')
-    for (let round = 0; round < 3; round++) await mirror.version('acme/widget', '5.0.0', ask)
+  test('updates the last fetch time even if the response is served from memory', async () => {
+    const options = job('acme/nightly')
+    for (let round = 0; round < 3; round++) await mirror.version('acme/widget', '5.0.0', options)
     await usage('')
     clock.advance(60_000)
-    await mirror.version('acme/widget', '5.0.0', ask)
+    await mirror.version('acme/widget', '5.0.0', options)
     const [{ firstFetchedAt, lastFetchedAt }] = (await askAdmin(mirror, '/usage?caller=nightly')).json.items
     expect(Date.parse(lastFetchedAt) - Date.parse(firstFetchedAt)).toBeGreaterThanOrEqual(60_000)
   })
 })
 
-describe('actions', () => {
-  test('a purge first counts what it deletes and what a pin keeps, and is audited', async () => {
+describe('console actions', () => {
+  test('a purge previews how many archives it deletes and keeps pinned, and is audited', async () => {
     await writer.post('pin', { q: 'acme/widget 5.0.0', set: 'keep' })
     await writer.post('pin', { q: 'acme/net/aws', set: 'keep' })
     expect((await writer.open('purge?q=acme/widget')).text).toMatch(/Deletes 1 archive .* Keeps 1 pinned archive/)
@@ -280,14 +283,14 @@ describe('actions', () => {
   })
 
   test.each(['acme/widget', 'acme/widget 5.0.0', 'acme/net/aws 1.0.0'])(
-    'verifying %s ends with a result',
+    'verifying %s from the console runs a job to completion',
     async (q) => {
       const { location = '' } = (await writer.post('verify', { q })).headers
       await expect.poll(async () => (await writer.open(location)).text).toMatch(/Result Done .* All [1-9]/)
     },
   )
 
-  test('a changed release needs attention, and is replaced only if the operator says so', async () => {
+  test('a republished release raises an alert, and is replaced only if the operator accepts it', async () => {
     await origin.publish({ provider: 'acme/widget', version: '5.0.0', platforms: [LINUX] })
     expect((await writer.post('refresh', { q: 'acme/widget 5.0.0' })).status).toBe(409)
     expect((await writer.open('')).text).toContain('acme/widget 5.0.0 was republished')
@@ -300,7 +303,7 @@ describe('actions', () => {
     [`provider "${HOST}/acme/widget" {\r\n  version = "6.0.0"\r\n}`, 'Fetch 1 item?'],
     ['acme/forged', 'cannot be fetched'],
     ['widget', 'REQUEST_INVALID'],
-  ])('warming %j first shows "%s"', async (text, expected) => {
+  ])('the warm preview for %j shows "%s"', async (text, expected) => {
     expect(mainText((await writer.post('warm-preview', { text, platform: LINUX })).text)).toContain(expected)
   })
 
@@ -314,14 +317,14 @@ describe('actions', () => {
     expect((await writer.post('warm-preview', { text })).status).toBe(400)
   })
 
-  test('a job shows what it did not cover', async () => {
+  test('the job page shows the dependencies that a warm did not cover', async () => {
     const { location = '' } = (
       await writer.post('warm', { text: 'module "a" {\n  source = "s3::https://bucket.example/a.zip"\n}\n' })
     ).headers
     await expect.poll(async () => (await writer.open(location)).text).toMatch(/Not covered .* main\.tf:\d/)
   })
 
-  test('a running job can be cancelled', async () => {
+  test('a running job can be canceled from the console', async () => {
     using _ = origin.fault({ kind: 'archive' }, { hang: true })
     const { location = '' } = (await writer.post('warm', { text: 'acme/widget 6.0.0' })).headers
     await writer.post('cancel', { id: location.slice('job?id='.length) })
@@ -329,8 +332,8 @@ describe('actions', () => {
   })
 })
 
-describe('the history', () => {
-  test('survives a restart', async () => {
+describe('the activity history', () => {
+  test('the activity history survives a restart', async () => {
     await mirror.archive('acme/widget', '4.1.0', LINUX, as('blue'))
     await mirror.restart()
     expect(await usage('caller=blue')).toEqual(['4.1.0 blue'])
@@ -339,13 +342,13 @@ describe('the history', () => {
     )
   })
 
-  test('does not call the history complete after a line that is not JSON', async () => {
+  test('reports the history as incomplete after a journal line that is not JSON', async () => {
     await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), '#{"fetches":[]}\n')
     await mirror.restart()
     expect((await askAdmin(mirror, '/usage')).json.coverage.droppedUntil).not.toBeNull()
   })
 
-  test('skips and reports damaged lines, and keeps the others', async () => {
+  test('skips and logs damaged history lines, and keeps the others', async () => {
     const entry = { item: `${HOST}/acme/widget 4.1.0`, caller: 'x', project: '', firstAt: 1, lastAt: 1e16, count: 1 }
     const record = { hours: [], fetches: [entry], rejections: [{ ...entry, code: 'X', message: '', requestId: '' }] }
     await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), `${JSON.stringify(record)}\n\0\n{"ho`)
@@ -355,7 +358,7 @@ describe('the history', () => {
     expect(mirror.logText).toContain('skipped damaged lines in the history')
   })
 
-  test('forgets all callers when it is turned off', async () => {
+  test('turning off history.callers removes all recorded callers', async () => {
     await mirror.reload(configWith({ history: { callers: false } }))
     await mirror.restart()
     await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))

@@ -6,16 +6,16 @@ export interface LowContrast {
   readonly ratio: number
 }
 
-/** Every visible text of a page whose contrast is below `least` (WCAG 2, 1.4.3), and how many texts there are. */
+/** Returns the visible texts whose contrast is below `minRatio` (WCAG 2, 1.4.3), and the total number of texts. */
 export async function findLowContrast(
   page: Page,
-  least: number,
+  minRatio: number,
 ): Promise<{ readonly texts: number; readonly low: readonly LowContrast[] }> {
   const measured = await page.evaluate<LowContrast[]>(MEASURE)
-  return { texts: measured.length, low: measured.filter(({ ratio }) => ratio < least) }
+  return { texts: measured.length, low: measured.filter(({ ratio }) => ratio < minRatio) }
 }
 
-/** For the browser. Text of a picture lies on the first rectangle of its group, or on the page. */
+/** Runs in the browser. The background of SVG text is the first rectangle of its group, or else the page. */
 const MEASURE = `(() => {
   const channels = (color) => color.match(/[\\d.]+/g).map(Number)
   const luminance = (color) => {

@@ -26,7 +26,7 @@ test.each([',', ';', '\t'])('no text becomes a formula in a spreadsheet that spl
   )
 })
 
-test('any text stays in its field, and changes only by apostrophes and replaced control characters', () => {
+test('CSV escaping keeps any text in its field, and changes only apostrophes and control characters', () => {
   const comparable = (text: string) => text.replaceAll(/['\p{Cc}\u2028\u2029\uFFFD]/gu, '')
   fc.assert(
     fc.property(anyRecords, (records) => {
@@ -37,7 +37,7 @@ test('any text stays in its field, and changes only by apostrophes and replaced 
   )
 })
 
-test('ordinary names stay as they are', () => {
+test('CSV escaping leaves ordinary names unchanged', () => {
   const names = ['ana@acme.example', 'acme/web-shop', '1.0.0-rc1+build', 'Zoë "Z", ops', '::1', '']
   expect(readCells(formatCsv([names]), ',')).toEqual(names)
 })

@@ -10,7 +10,7 @@ import { hasPrograms } from '../../prerequisites.ts'
 import { chromiumAvailable, launchBrowser, openPage } from './browser.ts'
 import { signIn } from './console-client.ts'
 
-describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeout: 240_000 }, () => {
+describe.skipIf(chromiumAvailable() === undefined)('user journeys in a real browser', { timeout: 240_000 }, () => {
   let showcase: Showcase
   let browser: Browser
 
@@ -146,40 +146,43 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
   test.each([
     { colorScheme: 'light', viewport: { width: 320, height: 700 } },
     { colorScheme: 'dark', viewport: { width: 1440, height: 900 } },
-  ] as const)('every kind of page fits and passes axe: $colorScheme, $viewport.width pixels', async (setting) => {
-    const { url, adminUrl } = showcase.mirror
-    const [{ id }] = (await askAdmin(showcase.mirror, '/jobs')).json.items
-    const catalog = [
-      'providers',
-      'providers/registry.terraform.io/hashicorp/aws',
-      'modules/registry.terraform.io/terraform-aws-modules/vpc/aws',
-    ]
-    const operators = [
-      '',
-      'items',
-      'usage',
-      'jobs',
-      `job?id=${id}`,
-      'search?q=acme',
-      ...['usage?group=version', 'wanted', 'pins', 'pin-set?name=production'],
-      ...['policies', 'identities', 'tokens', 'audit', 'item?q=hashicorp/aws+6.22.0'],
-      'caller?name=acme/payments',
-      'item?q=brightwharf/dockyard+2.4.1',
-      `purge?q=${'a'.repeat(64)}/${'b'.repeat(64)}`,
-    ]
-    const manual = ['docs/', 'docs/?q=NOT_CACHED', 'docs/policies.md']
-    const pages = ['', ...manual, ...catalog.map((path) => `browse/${path}`)].map((path) => url + path)
-    await using opened = await openConsole('', setting)
-    const { page, problems } = opened
-    for (const address of [...pages, ...operators.map((path) => `${adminUrl}console/${path}`)]) {
-      await page.goto(address)
-      const found = await page.evaluate(
-        `${axe.source};axe.run({ preload: false, resultTypes: ['violations'] }).then((result) => result.violations.map(({ id, nodes }) => id + nodes[0].html))`,
-      )
-      expect
-        .soft([found, await page.evaluate('document.documentElement.scrollWidth')], address)
-        .toEqual([[], setting.viewport.width])
-    }
-    expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
-  })
+  ] as const)(
+    'every kind of page fits the viewport and passes axe: $colorScheme, $viewport.width pixels',
+    async (setting) => {
+      const { url, adminUrl } = showcase.mirror
+      const [{ id }] = (await askAdmin(showcase.mirror, '/jobs')).json.items
+      const catalog = [
+        'providers',
+        'providers/registry.terraform.io/hashicorp/aws',
+        'modules/registry.terraform.io/terraform-aws-modules/vpc/aws',
+      ]
+      const operators = [
+        '',
+        'items',
+        'usage',
+        'jobs',
+        `job?id=${id}`,
+        'search?q=acme',
+        ...['usage?group=version', 'wanted', 'pins', 'pin-set?name=production'],
+        ...['policies', 'identities', 'tokens', 'audit', 'item?q=hashicorp/aws+6.22.0'],
+        'caller?name=acme/payments',
+        'item?q=brightwharf/dockyard+2.4.1',
+        `purge?q=${'a'.repeat(64)}/${'b'.repeat(64)}`,
+      ]
+      const manual = ['docs/', 'docs/?q=NOT_CACHED', 'docs/policies.md']
+      const pages = ['', ...manual, ...catalog.map((path) => `browse/${path}`)].map((path) => url + path)
+      await using opened = await openConsole('', setting)
+      const { page, problems } = opened
+      for (const address of [...pages, ...operators.map((path) => `${adminUrl}console/${path}`)]) {
+        await page.goto(address)
+        const found = await page.evaluate(
+          `${axe.source};axe.run({ preload: false, resultTypes: ['violations'] }).then((result) => result.violations.map(({ id, nodes }) => id + nodes[0].html))`,
+        )
+        expect
+          .soft([found, await page.evaluate('document.documentElement.scrollWidth')], address)
+          .toEqual([[], setting.viewport.width])
+      }
+      expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
+    },
+  )
 })

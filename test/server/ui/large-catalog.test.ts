@@ -27,7 +27,7 @@ const catalog = createLargeCatalog()
 const list = async (q: string, cursor = '') =>
   (await catalog.list(OPERATOR, { kind: 'provider', order: 'used', origin: '', q, cursor })) as CatalogPage
 
-test('Next visits every provider once, and Previous leads back', async () => {
+test('paging forward through the catalog lists every provider once, and Previous goes back', async () => {
   const pages = [await list('p12')]
   for (let next = pages[0]?.next; next !== undefined; next = pages.at(-1)?.next) pages.push(await list('p12', next))
   const addresses = pages.flatMap(({ rows }) => rows.map(({ address }) => address))
@@ -36,17 +36,17 @@ test('Next visits every provider once, and Previous leads back', async () => {
   expect(await list('p12', pages[1]?.previous)).toEqual(pages[0])
 })
 
-test('a page of 100,000 packages takes under 100 ms of CPU time', async () => {
+test('a catalog page takes under 100 ms of CPU time with 100,000 cached packages', async () => {
   const before = process.threadCpuUsage()
   for (const q of ['', 'p49', '1.19.0', 'nothing-like-it']) await list(q)
   const { user, system } = process.threadCpuUsage(before)
   expect((user + system) / 4_000).toBeLessThan(100)
 })
 
-test('a policy judges each address once, until one of its versions is old enough', async () => {
-  let [now, judged] = [0, 0]
+test('the catalog caches policy results per address until a version reaches its minimum age', async () => {
+  let [now, evaluations] = [0, 0]
   const judgeVersions = async (_: unknown, versions: string[]) => {
-    judged += 1
+    evaluations += 1
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
   const viewer = {
@@ -57,7 +57,7 @@ test('a policy judges each address once, until one of its versions is old enough
   const rows = async () =>
     ((await timed.list(viewer, { kind: 'provider', order: 'used', origin: '', q: 'p12', cursor: '' })) as CatalogPage)
       .rows
-  expect([await rows(), await rows(), judged]).toEqual([[], [], 111])
+  expect([await rows(), await rows(), evaluations]).toEqual([[], [], 111])
   now = 1_000
   expect(await rows()).toHaveLength(50)
 })

@@ -18,10 +18,10 @@ test.each([
   ['allowlist', /^Policies/],
   ['terragrunt', /^Terragrunt/],
   ['airgap', /air-gapped/i],
-])('one of the first three results for "%s" has the answer', async (query, answer) => {
+])('searching the manual for "%s" has the expected section in the top three results', async (query, expected) => {
   const first = (await searchManual(manual, query)).slice(0, 3)
   expect(first.map(({ heading, excerpt }) => `${heading}: ${excerpt.join('')}`)).toContainEqual(
-    expect.stringMatching(answer),
+    expect.stringMatching(expected),
   )
 })
 
@@ -31,11 +31,11 @@ test('a search returns at most 20 results, and only from the pages for users', a
     expect(path).toMatch(/^(?:README|docs\/[^/]+)\.md$/)
 })
 
-test.each(['xyzzy', 'how do I', '.*'])('"%s" finds nothing', async (query) => {
+test.each(['xyzzy', 'how do I', '.*'])('searching the manual for "%s" finds nothing', async (query) => {
   expect(await searchManual(manual, query)).toEqual([])
 })
 
-test('other requests get a turn between concurrent searches', async () => {
+test('concurrent manual searches yield to the event loop', async () => {
   let finished = 0
   const searches = Array.from({ length: 5 }, () => searchManual(manual, 'mirror').then(() => finished++))
   await searches[0]

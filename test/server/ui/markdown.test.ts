@@ -6,7 +6,7 @@ const render = (text: string) =>
   renderMarkdown(text, { isServed: (url) => url === 'ok.md', topLevel: 3, idPrefix: 'readme-' }).html
 
 test('no combination of Markdown and HTML yields a script, a handler, an image or an unsafe link', () => {
-  const pieces = fc.constantFrom(
+  const fragments = fc.constantFrom(
     ...[
       '<script>',
       '<img src=x onerror=a>',
@@ -41,7 +41,7 @@ test('no combination of Markdown and HTML yields a script, a handler, an image o
     (render(parts.join('')).match(/<[^>]*>/g) ?? []).every(
       (tag) => safe.test(tag) || /^<(?:\/a|a href="#[^"]*")>$/.test(tag),
     )
-  fc.assert(fc.property(fc.array(pieces, { maxLength: 12 }), isSafe), { seed: 1, numRuns: 3_000 })
+  fc.assert(fc.property(fc.array(fragments, { maxLength: 12 }), isSafe), { seed: 1, numRuns: 3_000 })
 })
 
 test('the tables of terraform-docs are readable, and their anchors work', () => {
@@ -53,7 +53,7 @@ test('the tables of terraform-docs are readable, and their anchors work', () => 
   expect(html).not.toMatch(/BEGIN_TF_DOCS|style=/)
 })
 
-test('a link stays a link only if it leads somewhere, and a badge becomes its text', () => {
+test('relative links to unserved files and external images become text', () => {
   expect(render('[a](ok.md) [b](examples/x) [![CI](https://x.example/b.svg)](https://x.example/)')).toBe(
     '<p><a href="ok.md">a</a> <span>b</span> <a href="https://x.example/"><span>CI</span></a></p>\n',
   )
@@ -70,11 +70,11 @@ test.each([
   ],
   ['in <region> and <title>\n\n`<b>`', '<p>in &lt;region&gt; and &lt;title&gt;</p>\n<p><code>&lt;b&gt;</code></p>\n'],
   ['</div></main><p id="main" class="notice">a', '<p id="readme-main">a</p>'],
-])('the HTML %j becomes %j', (text, expected) => {
+])('sanitizes the HTML %j to %j', (text, expected) => {
   expect(render(text)).toBe(expected)
 })
 
-test('headings skip no level, and equal ones get different ids', () => {
+test('rendered headings skip no level, and duplicate headings get different IDs', () => {
   expect(render('### Use it\n\n# Use it')).toBe(
     '<h3 id="readme-use-it">Use it</h3>\n<h3 id="readme-use-it-1">Use it</h3>\n',
   )

@@ -14,7 +14,7 @@ const SETTINGS = (['light', 'dark'] as const).flatMap((colorScheme) =>
   [PHONE, DESKTOP].map((viewport) => ({ colorScheme, viewport })),
 )
 
-describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser', () => {
+describe.skipIf(chromiumAvailable() === undefined)('the setup page in a real browser', () => {
   let origin: TestOrigin
   let mirror: TestMirror
   let browser: Browser
@@ -30,28 +30,31 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     await origin?.[Symbol.asyncDispose]()
   })
 
-  test.each(SETTINGS)('loads cleanly, is readable and fits: $colorScheme, $viewport.width pixels', async (setting) => {
-    await using opened = await openPage(browser, mirror.url, setting)
-    const { page, problems } = opened
-    const shown: string[] = []
-    for (const radio of await page.getByRole('radio').all()) {
-      await radio.check()
-      const { texts, low } = await findLowContrast(page, 4.5)
-      expect(low).toEqual([])
-      expect(texts).toBeGreaterThan(60)
-      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(setting.viewport.width)
-      shown.push(await page.evaluate<string>('document.querySelector("main").innerText'))
-    }
-    // The answers do change what is seen, and there are as many as buttons.
-    expect(new Set(shown).size).toBeGreaterThanOrEqual(shown.length - 2)
-    expect(await page.locator('.flow svg:visible').count()).toBe(1)
-    expect(problems).toEqual([])
-  })
+  test.each(SETTINGS)(
+    'loads without errors, low contrast or overflow: $colorScheme, $viewport.width pixels',
+    async (setting) => {
+      await using opened = await openPage(browser, mirror.url, setting)
+      const { page, problems } = opened
+      const shown: string[] = []
+      for (const radio of await page.getByRole('radio').all()) {
+        await radio.check()
+        const { texts, low } = await findLowContrast(page, 4.5)
+        expect(low).toEqual([])
+        expect(texts).toBeGreaterThan(60)
+        expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(setting.viewport.width)
+        shown.push(await page.evaluate<string>('document.querySelector("main").innerText'))
+      }
+      // Almost every radio button shows different content.
+      expect(new Set(shown).size).toBeGreaterThanOrEqual(shown.length - 2)
+      expect(await page.locator('.flow svg:visible').count()).toBe(1)
+      expect(problems).toEqual([])
+    },
+  )
 
   test.each(['refuse', 'public'])('the password dialog signs a visitor in (anonymous: %s)', async (anonymous) => {
     const config = twoTeams({ anonymous, identities: [identityEntry(origin)] })
     await using guarded = await startMirror({ origin, config })
-    // The browser uses these only to answer a challenge that it understands, in place of its dialog.
+    // The browser sends these instead of showing its dialog, but only for a challenge that it understands.
     const httpCredentials = { username: 'anybody', password: tokenOf('red') }
     await using opened = await openPage(browser, guarded.url, { httpCredentials, viewport: PHONE })
     const { page, problems } = opened
@@ -67,7 +70,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     expect(problems).toEqual([])
   })
 
-  test('every copy button copies its block exactly, and says so', async () => {
+  test('every copy button copies its code block exactly, and shows a confirmation', async () => {
     const permissions = ['clipboard-read', 'clipboard-write']
     await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP, permissions })
     const { page, problems } = opened
@@ -87,13 +90,13 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     await expect
       .poll(() => page.evaluate('said'))
       .toEqual(expect.arrayContaining(['Copied to the clipboard.', 'Copied']))
-    // What takes two answers at once is reached with the first of the other question only.
+    // The loop does not try every combination of radio buttons, so it reaches only some of the blocks.
     expect(expected).toEqual(expect.arrayContaining([...copied]))
     expect(copied.size).toBeGreaterThan(12)
     expect(problems).toEqual([])
   })
 
-  test('where the clipboard is closed, it copies by a selection', async () => {
+  test('the copy button falls back to selecting the text if the clipboard API fails', async () => {
     await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP })
     const { page } = opened
     await page.evaluate('navigator.clipboard.writeText = () => Promise.reject(new Error("closed"))')
@@ -105,7 +108,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     expect(selected.trimEnd()).toBe((await figure.locator('code').textContent())?.trimEnd())
   })
 
-  test('works without JavaScript: no button that does nothing, and the answers still choose', async () => {
+  test('without JavaScript, the copy buttons are hidden and the radio buttons still work', async () => {
     await using opened = await openPage(browser, mirror.url, { viewport: DESKTOP, javaScriptEnabled: false })
     const { page } = opened
     expect(await page.getByRole('button').count()).toBe(0)
@@ -141,7 +144,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     expect(await page.getByRole('radio', { name: 'OpenTofu' }).isChecked()).toBe(true)
   }
 
-  test('a screen reader finds its way', async () => {
+  test('the setup page has landmarks and unique labels for screen readers', async () => {
     await using opened = await openPage(browser, mirror.url, { viewport: PHONE })
     const { page } = opened
     for (const name of ['Start with providers', 'Trust its certificate', 'In CI', 'Served registries']) {
@@ -161,30 +164,30 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     expect(new Set(names).size).toBe(names.length)
   })
 
-  test('does not move if the user prefers reduced motion', async () => {
+  test('has no transitions or smooth scrolling if the user prefers reduced motion', async () => {
     await using opened = await openPage(browser, mirror.url, { reducedMotion: 'reduce' })
     const moving = `[...document.querySelectorAll('*')].filter((each) => /[1-9]/.test(getComputedStyle(each).transitionDuration)).length`
     expect(await opened.page.evaluate(moving)).toBe(0)
     expect(await opened.page.evaluate(`getComputedStyle(document.documentElement).scrollBehavior`)).toBe('auto')
   })
 
-  test('at a wrong path it says what is right, and its configurations still work', async () => {
+  test('a wrong path shows the correct base URL, and configurations that use it', async () => {
     await using opened = await openPage(browser, `${mirror.baseUrl}secret-token/x`, { viewport: PHONE })
     const { page, problems } = opened
     expect(await page.getByRole('alert').textContent()).toContain(mirror.baseUrl)
     expect(await page.content()).not.toContain('secret-token')
     expect(await page.locator('[data-form] code:visible').first().textContent()).toContain(`"${mirror.baseUrl}"`)
-    // The browser itself tells of the 404.
+    // The browser itself logs the 404.
     expect(problems).toEqual([expect.stringContaining('404')])
   })
 })
 
-/** For the browser: keeps in `said` what the page says, which it takes back after a while. */
+/** Runs in the browser: records status messages in `said`, because the page clears them after a while. */
 const LISTEN = `globalThis.said = []
 new MutationObserver((changes) => said.push(...changes.map(({ target }) => target.textContent)))
   .observe(document.body, { childList: true, subtree: true })`
 
-/** For the browser: what can be operated, in the order of the page; of radio buttons the chosen one of each group. */
+/** Run in the browser: these list the controls in page order, with only the checked radio button of each group. */
 const NAME = `(each) => each.tagName + ' ' + (each.getAttribute('aria-label') ?? each.id) + ' ' + (each.getAttribute('href') ?? '')`
 const CONTROLS = `[...document.querySelectorAll('a, button, input:checked, [tabindex="0"]')]
   .filter((each) => each.checkVisibility()).map(${NAME})`

@@ -25,10 +25,10 @@ function render(subject: Partial<PageSubject> = {}, request: Partial<PageVisit> 
   return page({ baseUrl, ...request })
 }
 
-describe('the page of a mirror with auth', () => {
+describe('the setup page of a mirror with auth', () => {
   const signedIn = { auth: { caller: 'red' } }
 
-  it('has no link to the metrics', () => {
+  it('omits the metrics link if the mirror has auth', () => {
     expect(render().html).toContain('/metrics"')
     for (const caller of ['red', undefined]) expect(render({}, { auth: { caller } }).html).not.toContain('/metrics"')
   })
@@ -48,8 +48,8 @@ describe('the page of a mirror with auth', () => {
   })
 })
 
-describe('what the page says', () => {
-  it('has every client configuration, character for character, for this base URL', () => {
+describe('the content of the setup page', () => {
+  it('shows the exact configuration for each client and variant, with the base URL', () => {
     const blocks = codeBlocksIn(render().html)
     for (const client of ['terraform', 'tofu'] as const) {
       for (const [form, door, direct] of [
@@ -79,12 +79,12 @@ describe('what the page says', () => {
     [{ packages: 1, bytes: 0 }, '1 package cached', '0 bytes'],
     [{ packages: 1_234_567, bytes: 999_960 }, '1,234,567 packages cached', '1.0 MB'],
     [{ packages: undefined, bytes: undefined }, 'counting packages…', 'measuring…'],
-  ])('says what is cached: %j', (usage, packages, size) => {
+  ])('shows the package count and cache size for %j', (usage, packages, size) => {
     const { html } = render({ usage: () => usage })
     expect(html).toContain(`<span>${packages}</span> <span>${size}</span>`)
   })
 
-  it('says whether it asks registries', () => {
+  it('shows whether the mirror is online or sealed', () => {
     expect(render().html).toContain('>Online<')
     expect(render().html).toContain('if not cached')
     const sealed = render({ mode: 'sealed' }).html
@@ -92,19 +92,19 @@ describe('what the page says', () => {
     expect(sealed).not.toMatch(/if not cached|It fetches/)
   })
 
-  it('without its own authority it offers none', () => {
+  it('offers no CA download if the mirror has no CA of its own', () => {
     const { html } = render({ authorityPem: () => undefined })
     for (const word of ['/ca.pem', 'Download', 'SSL_CERT_FILE', 'certutil']) expect(html).not.toContain(word)
     expect(html).toContain('was not issued by the mirror’s own CA')
   })
 
-  it('over plain http it says that clients will refuse', () => {
+  it('shows a warning if the base URL is plain HTTP', () => {
     const plain = render({ authorityPem: () => undefined }, { baseUrl: new URL('http://localhost:8080/') })
     expect(plain.html).toContain('This address is plain http.')
     expect(render().html).not.toContain('plain http')
   })
 
-  it('says at a wrong path which base URL is right', () => {
+  it('shows the correct base URL at a wrong path', () => {
     const address = 'https://mirror.example.com:8443/providers/'
     const wrong = render({}, { wrongPath: { kind: 'nothing-here', baseUrl: address } }).html
     expect(wrong).toMatch(/role="alert".*Nothing is served at this path\..*<code>https:\S*\/providers\/<\/code>/)
@@ -113,7 +113,7 @@ describe('what the page says', () => {
     expect(render().html).not.toContain('role="alert"')
   })
 
-  it('links stay below the base URL', () => {
+  it('all links of the setup page stay below the base URL', () => {
     const behind = new URL('https://front.example/terraform/')
     const { html } = render({}, { baseUrl: behind })
     const links = [...html.matchAll(/(?:href|src)="([^"#][^"]*)"/g)].map(([, link = '']) => link)
@@ -124,8 +124,8 @@ describe('what the page says', () => {
   })
 })
 
-describe('how the page is made', () => {
-  it('nothing from outside becomes markup', () => {
+describe('the HTML of the setup page', () => {
+  it('escapes HTML in the version, origin hosts and manual titles', () => {
     const evil = `"><script>alert('1')</script>&amp;`
     const { html } = render({
       version: evil,
@@ -137,7 +137,7 @@ describe('how the page is made', () => {
     expect(html).toContain('&quot;&gt;&lt;script&gt;alert(&#39;1&#39;)&lt;/script&gt;&amp;amp;')
   })
 
-  it('its policy allows its own style and script by their hashes, and nothing else', () => {
+  it('the Content Security Policy allows only the inline style and script, by hash', () => {
     const { html, contentSecurityPolicy } = render()
     const hashes = ['style', 'script'].map((name) => {
       const found = [...html.matchAll(new RegExp(`<${name}>(.*?)</${name}>`, 'gs'))]
@@ -157,7 +157,7 @@ describe('how the page is made', () => {
     expect(html).not.toMatch(/ (?:style|on[a-z]+)=/)
   })
 
-  it('is under 60 KB, even with thirty origins', () => {
+  it('the setup page is under 60 KB, even with thirty origins', () => {
     const many = Array.from({ length: 30 }, (_, index) => ({
       host: `registry-${index}.corp.example`,
       signatures: 'required' as const,
@@ -186,7 +186,7 @@ describe('how the page is made', () => {
   })
 })
 
-describe('formatSize', () => {
+describe('formatSizeForPage', () => {
   it.each([
     [0, '0 bytes'],
     [999, '999 bytes'],
@@ -197,7 +197,7 @@ describe('formatSize', () => {
     [999_500, '1.0 MB'],
     [12_345_678_901_234, '12 TB'],
     [5e15, '5000 TB'],
-  ])('%d is %s', (bytes, text) => {
+  ])('formats %d bytes as %s', (bytes, text) => {
     expect(formatSize(bytes)).toBe(text)
   })
 })

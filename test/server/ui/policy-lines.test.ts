@@ -53,7 +53,7 @@ const widgets = () => Promise.all(HOSTS.map((host) => listed(`/providers/${host}
 const open = (q: string) => reader.open(`item?${new URLSearchParams({ q })}`)
 
 /** Pastes each block with this purpose into the text of the configuration, where its caption says, and reloads. */
-async function follow(q: string, purpose: string): Promise<void> {
+async function applySuggestedEdits(q: string, purpose: string): Promise<void> {
   let lines = (await readFile(join(mirror.folder, 'config.yaml'), 'utf8')).split('\n')
   const blocks = codeBlocksIn((await open(q)).html).filter(({ caption }) => caption.includes(purpose))
   expect(blocks).not.toEqual([])
@@ -73,31 +73,31 @@ test.each([
   [WIDGET, undefined],
   [`${OPENTOFU}/acme/widget`, { preReleases: false }],
   [WIDGET, { versions: { '*/acme/other': '> 1.0' } }],
-])('a ban of %s works at both registries, with the policy %j', async (address, policy) => {
+])('the suggested ban of %s works at both public registries, with the policy %j', async (address, policy) => {
   await mirror.reload(configWith({ policy }))
-  await follow(`${address} 1.1.0`, 'ban')
+  await applySuggestedEdits(`${address} 1.1.0`, 'ban')
   expect((await widgets()).slice(0, 2)).toEqual(['1.0.0 2.0.0', '1.0.0 2.0.0'])
   expect((await open(`${address} 1.1.0`)).text).toContain('bans this version already')
 })
 
-test('a second ban keeps the first', async () => {
+test('the suggested ban of a second version keeps the first ban', async () => {
   await mirror.reload(configWith())
-  for (const version of ['1.1.0', '2.0.0']) await follow(`${WIDGET} ${version}`, 'ban')
+  for (const version of ['1.1.0', '2.0.0']) await applySuggestedEdits(`${WIDGET} ${version}`, 'ban')
   expect((await widgets()).slice(0, 2)).toEqual(['1.0.0', '1.0.0'])
 })
 
 test('a ban at a private registry leaves the public ones alone', async () => {
   await mirror.reload(configWith())
-  await follow(`${PRIVATE}/acme/widget 1.1.0`, 'ban')
+  await applySuggestedEdits(`${PRIVATE}/acme/widget 1.1.0`, 'ban')
   expect(await widgets()).toEqual(['1.0.0 1.1.0 2.0.0', '1.0.0 1.1.0 2.0.0', '1.0.0 2.0.0'])
 })
 
 test.each([
   [`${TERRAFORM}/Acme/Net/aws`, `/v1/modules/${OPENTOFU}/Acme/Net/aws/versions`],
   ['releases.hashicorp.com/hashicorp/terraform', SITES.terraform],
-])('versions of %s can be banned too', async (address, path) => {
+])('the suggested bans also work for versions of %s', async (address, path) => {
   await mirror.reload(configWith())
-  for (const version of ['1.1.0', '2.0.0']) await follow(`${address} ${version}`, 'ban')
+  for (const version of ['1.1.0', '2.0.0']) await applySuggestedEdits(`${address} ${version}`, 'ban')
   expect(await listed(path)).toBe('1.0.0')
 })
 
@@ -105,15 +105,15 @@ test.each([
   { policy: { minimumAge: '3d' } },
   { policy: { minimumAgeFor: { '*/acme/widget 2.0.0': '9d', [`${WIDGET} 2.0.0`]: '7d' } } },
   { policy: { minimumAge: '2d' }, policies: { team: { providers: {}, minimumAge: '7d' } } },
-])('an early release works at both public registries and no other, with %j', async (config) => {
+])('the suggested minimumAge exception works only at the two public registries, with %j', async (config) => {
   await mirror.reload(configWith(config))
   expect(await widgets()).toEqual(['1.0.0 1.1.0', '1.0.0 1.1.0', '1.0.0 1.1.0'])
-  await follow(`${WIDGET} 2.0.0`, 'early')
+  await applySuggestedEdits(`${WIDGET} 2.0.0`, 'early')
   expect(await widgets()).toEqual(['1.0.0 1.1.0 2.0.0', '1.0.0 1.1.0 2.0.0', '1.0.0 1.1.0'])
   expect((await open(`${WIDGET} 2.0.0`)).text).not.toContain('early')
 })
 
-test('the page offers no line that cannot work, and names the side effects of a ban', async () => {
+test('the item page suggests no policy edit that cannot work, and lists the side effects of a ban', async () => {
   await mirror.reload(configWith({ policy: { enforce: false, minimumAge: '3d' } }))
   for (const q of [WIDGET, 'unserved.example/acme/widget 1.0.0', `${TERRAFORM}/acme/net/aws 1.2.3.4`])
     expect(codeBlocksIn((await open(q)).html), q).toEqual([])

@@ -6,7 +6,7 @@ test.each([
   ['a long link used many times', `[a]: https://example.com/${'x'.repeat(20_000)}\n\n${'[a] '.repeat(15_000)}`],
   ['tags that take quadratic time', '<b>'.repeat(500_000)],
 ])(
-  '%s become plain text, and leave the main thread alone',
+  'a README with %s falls back to plain text without blocking the main thread',
   async (_, text) => {
     const before = process.threadCpuUsage()
     const views = await Promise.all(Array.from({ length: 5 }, () => renderReadme(text)))

@@ -5,9 +5,9 @@ import { createPage } from '../../../src/server/ui/page.ts'
 import { AUTHORITY_PEM } from './authority-pem.ts'
 import { launchBrowser } from './browser.ts'
 
-/*
- * `npm run screenshots`: makes the pictures of the page in docs/images again, of a typical mirror, from the top of
- * the page to the end of its first section; and the picture of the console, from the mirror of `npm run demo -- --serve`.
+/**
+ * `npm run screenshots` regenerates the images in docs/images: the top of a typical mirror's setup page, and the
+ * console of the mirror from `npm run demo -- --serve`.
  */
 
 const DESKTOP = { viewport: { width: 1280, height: 800 } }

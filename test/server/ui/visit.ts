@@ -1,13 +1,13 @@
 import type { Ask, TestMirror } from '../../fixtures/mirror-fixture.ts'
 
-/** Planted wherever text from origins and users is shown. */
+/** Injected wherever a page shows text from origins or users. */
 export const MARKUP = '<img src=x onerror=alert(1)><script>alert(1)</script>!'
 
-/** Requests a page as a browser does. `text` is what its main part says, without tags. */
+/** Requests a page as a browser does. `text` is the content of `<main>`, without tags. */
 export async function visit(mirror: TestMirror, path: string, { headers }: Ask = {}) {
-  const answer = await mirror.ask(path, { headers: { ...headers, accept: 'text/html' } })
-  const html = answer.body.toString()
-  return { ...answer, html, text: mainText(html) }
+  const response = await mirror.ask(path, { headers: { ...headers, accept: 'text/html' } })
+  const html = response.body.toString()
+  return { ...response, html, text: mainText(html) }
 }
 
 export function mainText(html: string): string {

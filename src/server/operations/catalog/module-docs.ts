@@ -102,7 +102,7 @@ async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, 
   return await readTexts(tree, signal)
 }
 
-/** The configuration files and the README, with the limits of `readConfigurationFiles`. */
+/** Reads the configuration files and the README, with the limits of `readConfigFilesFromArchive`. */
 export async function readTexts(tree: ModuleTree, signal: AbortSignal): Promise<Texts> {
   const texts: Texts = new Map()
   let total = 0

@@ -18,7 +18,7 @@ export type Part = Pick<ItemVersion, 'version' | 'platform'>
 
 /** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
 export interface AddressOperations extends KnownVersions {
-  /** As `OriginLists.fetch`. */
+  /** See `VersionListCache.fetch`. */
   fetchList(call: Call): Promise<OriginList>
   /** The versions that clients can install from the cache, ascending. */
   cachedVersions(): Promise<Version[]>

@@ -28,7 +28,7 @@ type PurgeItem = (scope: ItemScope) => Promise<PurgeResult>
 export interface CleanupParts {
   /** Everything that is cached; in a fleet, also in the bucket. Afterward, `pins` and `lastUseOf` are up to date. */
   readonly listStored: (signal: AbortSignal) => Promise<readonly StoredItem[]>
-  /** Takes a name in `Usage`. Zero if it was never used. */
+  /** Takes a name as `UsageTracker` has it. Returns zero if the item was never used. */
   readonly lastUseOf: (name: string) => number
   readonly activity: Pick<Activity, 'read'>
   readonly pins: Pick<PinnedSets, 'isPinned' | 'list' | 'unreadable'>

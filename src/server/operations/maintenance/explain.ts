@@ -77,7 +77,7 @@ export class Explain {
     const policy: Fact = { about: 'policy', verdict: 'ok', text: `This mirror serves the origin ${hostname}.` }
     const name = version === undefined ? address : `${address} ${version}`
     const { summary, facts } = await this.#explainServed(item, version)
-    const text = describeSource(this.#parts.settingsOf?.(hostname))
+    const text = describeOriginSource(this.#parts.settingsOf?.(hostname))
     const source: Fact[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
     return { ...subject, summary: `${name} ${summary}.`, findings: [policy, ...source, ...facts] }
   }
@@ -110,7 +110,7 @@ function explainVersions(cached: readonly Version[]): Fact {
 }
 
 /** Where the content of an origin comes from. Undefined for a registry. */
-function describeSource({ filesystem, keys, networkMirror }: OriginSettings = {}): string | undefined {
+function describeOriginSource({ filesystem, keys, networkMirror }: OriginSettings = {}): string | undefined {
   if (networkMirror !== undefined) {
     return `Its providers come from the network mirror ${redactUrl(networkMirror)}, whose hashes are unsigned. Clients of the registry protocol get them signed with this mirror's key.`
   }

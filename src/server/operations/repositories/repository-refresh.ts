@@ -5,9 +5,9 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
 import { repositoryNotFound } from './repository-stock.ts'
 
 /**
- * Queries the origin of a repository again. With `accept`, a release tag that the origin has moved follows it.
- * @throws MirrorError `ITEM_NOT_FOUND` if the repository is not cached; `ACCEPT_REQUIRED` if the tag was moved, without
- *   `accept`; as `RepositoryUpdates.fetch`
+ * Queries a repository's origin again. With `accept`, a release tag that has moved at the origin moves here too.
+ * @throws MirrorError `ITEM_NOT_FOUND` if the repository is not cached, `ACCEPT_REQUIRED` if the tag has moved and
+ *   `accept` is not set, or the same errors as `RepositoryUpdater.fetch`
  */
 export async function refreshRepository(
   { copies, tags, source, updates, spellings, sources }: RepositoryParts,

@@ -79,7 +79,7 @@ export async function exportRepository(
 /**
  * Imports a bundle by the same rules as a fetch from the origin.
  * @throws MirrorError `RELEASE_CHANGED` if it moves a release tag (the rest is still imported), or the same errors as
- *   `RepositoryUpdates.import`
+ *   `RepositoryUpdater.import`
  */
 export async function importRepository(
   { updates }: RepositoryParts,

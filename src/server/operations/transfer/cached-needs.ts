@@ -90,7 +90,10 @@ export class CachedNeeds {
     this.#signal = signal
   }
 
-  /** The directories of a module that have configuration files. @throws MirrorError as `Modules.get` */
+  /**
+   * Lists a module's directories that have configuration files.
+   * @throws the same errors as `ModuleService.get`
+   */
   async listDirectories(id: ModuleId, digest: string): Promise<readonly string[]> {
     const record = await this.#findRecord(id, digest)
     return (record && (await this.#open(record)))?.directories ?? []

@@ -41,7 +41,7 @@ export interface PreparedExport {
   readonly gaps: number
   /**
    * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
-   * @throws MirrorError as `prepare`
+   * @throws the same errors as `prepare`
    */
   archive(): AsyncIterable<Uint8Array>
 }

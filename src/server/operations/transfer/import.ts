@@ -24,7 +24,10 @@ export interface ImportParts {
    * cannot undo the import.
    */
   readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
-  /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
+  /**
+   * The inverse of the exporter's `pack`.
+   * @throws MirrorError `REQUEST_INVALID`, or any error from `archive`
+   */
   readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<DirectoryEntry>
 }
 

@@ -45,8 +45,8 @@ export class MirrorDirectoryImport {
   }
 
   /**
-   * Imports one archive after another. Lock files count for the archives after them; all other files are ignored.
-   * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file; what `files` throws; the reason of `signal`
+   * Imports the archives one by one. A lock file applies to the archives after it. All other files are ignored.
+   * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file, any error from `files`, or the reason of `signal`
    */
   async take(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
     const imported: ImportedItem[] = []

@@ -110,7 +110,7 @@ export async function checkNeed(view: View, requirement: Need, call: Call, parts
 
 /**
  * The client itself reports a missing ref or directory, but not that a sealed mirror's copy may be too old for it.
- * @throws MirrorError `NOT_CACHED`; as `Repositories.find`
+ * @throws MirrorError `NOT_CACHED`, or the same errors as `GitRepositoryService.find`
  */
 export async function checkRef(
   view: View,

@@ -16,7 +16,7 @@ export interface GitCall {
 
 /**
  * Whether a cached ref lacks a directory that a newer copy could have. Commits and release tags do not change.
- * @throws MirrorError as `openFiles`
+ * @throws the same errors as `openFiles`
  */
 export async function lacksDirectory(
   files: RepositoryFiles | undefined,

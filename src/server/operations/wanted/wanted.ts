@@ -59,7 +59,7 @@ export class Wanted {
 
   /**
    * Returns the entry's line. Ignores items that `warm` cannot fetch, or that the caller's policy would deny even if
-   * cached. A repository's version is a ref, with `DEFAULT_REF` for the default branch, because a tag may be named
+   * cached. A repository's version is a ref, with `DEFAULT_GIT_REF` for the default branch, as a tag may be named
    * `latest`.
    */
   add(

@@ -64,5 +64,5 @@ export interface WantedItems {
   readonly needsLfs: boolean
 }
 
-/** `isExtra` is as in `Origin`. */
+/** `isExtra` has the same meaning as in `RequirementLocation`. */
 export type Gap = NotCovered & { readonly isExtra?: boolean | undefined }

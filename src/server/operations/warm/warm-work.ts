@@ -30,7 +30,10 @@ export interface WarmWork {
   readonly refs: WarmedRefs
   /** Why no further item is looked up; undefined as long as there is time. */
   readonly timeUp?: Refusal | undefined
-  /** Does `work` for each item, a few at a time. @throws what `work` throws; the reason of the signal */
+  /**
+   * Runs `work` for each item, a few at a time.
+   * @throws any error from `work`, or the signal's reason
+   */
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void>
   /** Records why an item cannot be cached. */
   refuse(item: string, failure: Refusal): void

@@ -76,13 +76,13 @@ export class ConsoleSignIn<Env extends HttpEnv> {
     return redirect(context, `./${next}`)
   }
 
-  /** @throws as `beginSignIn` */
+  /** @throws the same errors as `beginSignIn` */
   beginAtProvider(context: Context<Env>): Promise<Response> {
     accountForRoute(context)
     return beginSignIn(context, this.#login(), getConsoleUrl(context))
   }
 
-  /** @throws MirrorError `ROLE_INSUFFICIENT`; as `finishSignIn` */
+  /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
     if (this.find(context) && !isPending(context)) return redirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())

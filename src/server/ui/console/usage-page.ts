@@ -56,7 +56,10 @@ ${list}`
   return { title: 'Who uses what', tab: 'Usage', main }
 }
 
-/** All fetches that match the filters of the usage page. @throws MirrorError `REQUEST_INVALID`; as `listFetches` */
+/**
+ * Lists all fetches that match the filters of the usage page.
+ * @throws MirrorError `REQUEST_INVALID`, or the same errors as `listFetches`
+ */
 export async function usageCsv({ url, operations: { activity } }: ConsoleVisit): Promise<string> {
   if (!activity.recordsCallers) throw requestInvalid(['callers are not recorded, because history.callers is off'])
   const { items } = await activity.listFetches({ ...readFilters(url), ...ALL })

@@ -21,7 +21,7 @@ function rejectionOf(...request: Parameters<typeof fetchOf>): Rejection {
 const addressOf = (n: number) => `10.0.${n >> 8}.${n & 255}`
 const times = <T>(count: number, create: (n: number) => T) => Array.from({ length: count }, (_, n) => create(n + 10))
 
-test('the batches of replicas add up to the same in any order', () => {
+test('merging the activity batches of replicas gives the same result in any order', () => {
   const batches = [5, 1, 3].map((at) => ({ fetches: [fetchOf('1.0.0', at)], coverage: { startedAt: at } }))
   for (const order of [batches, batches.toReversed()]) {
     expect(order.reduce((log, batch) => log.add(batch), new ActivityLog()).toRecord()).toMatchObject({
@@ -31,8 +31,8 @@ test('the batches of replicas add up to the same in any order', () => {
   }
 })
 
-describe('a full log', () => {
-  test('keeps a rare version and named callers among endless addresses, and says that it dropped some', () => {
+describe('a full activity log', () => {
+  test('keeps rare versions and named callers in a flood of IP addresses, and reports the drops', () => {
     const kept = [fetchOf('1.0.0', 1, addressOf(1)), fetchOf('2.0.0', 2, 'ci', 'acme/shop')]
     const log = new ActivityLog().add({ fetches: kept })
     for (const fetch of times(12_000, (at) => fetchOf('2.0.0', at, addressOf(at)))) log.add({ fetches: [fetch] })
@@ -42,7 +42,7 @@ describe('a full log', () => {
     expect(coverage).toEqual({ callersDroppedUntil: (fetches[2]?.lastAt ?? 0) - 1 })
   })
 
-  test('says up to when whole versions are missing, also after an older release has rewritten it', () => {
+  test('records up to when versions were dropped, even after an older release rewrote the log', () => {
     const { hours, rejections, fetches, coverage } = new ActivityLog()
       .add({ fetches: times(12_000, (at) => fetchOf(`1.0.${at}`, at)) })
       .toRecord()
@@ -54,7 +54,7 @@ describe('a full log', () => {
     ['one project', (at) => rejectionOf(`9.0.${at}`, at, 'ci', 'acme/noisy')],
     ['a scanner with many addresses', (at) => rejectionOf('9.0.0', at, addressOf(at))],
     ['rejected tokens of many projects', (at) => rejectionOf('9.0.0', at, addressOf(1), `stranger/${at}`)],
-  ])('keeps the failures of others when %s fails without end', (_, noise) => {
+  ])('keeps the rejections of other callers during a flood of failures from %s', (_, noise) => {
     const kept = times(3, (at) => rejectionOf(`1.0.${at}`, at - 10, 'ci', 'acme/shop'))
     const log = new ActivityLog().add({ rejections: kept })
     for (const rejection of times(2_000, noise)) log.add({ rejections: [rejection] })
@@ -62,14 +62,14 @@ describe('a full log', () => {
     expect([rejections.slice(0, 3), rejections.length <= 500]).toEqual([kept, true])
   })
 
-  test('prefers the failures of this week to a fair share for old ones', () => {
+  test('keeps the rejections of the last week in preference to older ones from many callers', () => {
     const old = times(500, (at) => rejectionOf('1.0.0', at, `team-${at}`))
     const recent = times(100, (at) => rejectionOf(`1.0.${at}`, 8 * DAY_MS + at))
     const { rejections } = new ActivityLog().add({ rejections: [...old, ...recent] }).toRecord()
     expect(rejections.slice(-100)).toEqual(recent)
   })
 
-  test('is no larger with version lists and request IDs than with fetches alone', () => {
+  test('does not grow when version list requests and request IDs are added', () => {
     const at = Date.UTC(2026, 0)
     const fetches = times(10_000, (n) => fetchOf('1.0.0', at, addressOf(n)))
     const rejections = times(500, (n) => ({ ...rejectionOf(`1.0.${n}`, at), requestId: randomUUID() }))
@@ -82,14 +82,14 @@ describe('a full log', () => {
   })
 })
 
-test('a request that fails again keeps its earlier IDs, within a limit', () => {
+test('a repeated rejection keeps up to 200 earlier request IDs', () => {
   const log = new ActivityLog()
   for (const rejection of times(300, (at) => rejectionOf('1.0.0', at))) log.add({ rejections: [rejection] })
   const earlierIds = times(200, (n) => `id-${n + 99}`)
   expect(log.toRecord().rejections).toMatchObject([{ requestId: 'id-309', earlierIds }])
 })
 
-test('without callers, nothing names one', () => {
+test('an anonymized activity record contains no caller, project or token', () => {
   const rejection = { ...rejectionOf('1.0.0', 1, 'secret', 'secret'), token: 'subject secret' }
   const record = new ActivityLog().add({ rejections: [rejection], fetches: [rejection], lists: [rejection] }).toRecord()
   expect(JSON.stringify(withoutCallers(record))).not.toContain('secret')

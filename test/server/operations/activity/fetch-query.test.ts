@@ -30,19 +30,19 @@ test.each([
     REPOSITORY,
     ['net', 'acme/net v1.2.0', 'git@github.com:Acme/net.git', 'git::ssh://git@github.com/acme/net.git//a?ref=v1'],
   ],
-])('%s is found as %j', (item, addresses) => {
+])('the fetch history finds %s with each of the queries %j', (item, addresses) => {
   for (const address of addresses) expect(select(all, { address }).items, address).toMatchObject([{ item }])
 })
 
 test.each(['registry.terraform.io/hashicorp/aws', 'terraform-provider-aws', 'corp/aw'])(
-  '%s matches nothing, but the similar name is pointed out',
+  'the query %s matches no fetch, but suggests the similar address',
   (address) => {
     const { items, coverage } = select(all, { address })
     expect([items, coverage.similar]).toEqual([[], ['registry.opentofu.org/hashicorp/aws']])
   },
 )
 
-test('a caller that only requests the version list may have its own copy', () => {
+test('reports a caller that requested the version list without fetching a version', () => {
   const listed = (caller: string) =>
     select(all, { address: 'aws 4.x' }, [requestOf('registry.opentofu.org/hashicorp/aws', 2, caller)]).coverage
   expect([listed('laptop').listedWithoutFetch?.caller, listed('ci').listedWithoutFetch]).toEqual(['laptop', null])
@@ -57,7 +57,7 @@ test.each([
   ['= 4.0.0-beta1', ['4.0.0-beta1']],
   ['40.0.0', ['40.0.0+a']],
   ['>= 5, < 41', ['40.0.0+a']],
-])('the version "%s" selects %j', (version, expected) => {
+])('the version filter "%s" selects %j', (version, expected) => {
   const fetches = ['4.0.0-beta1', '4.1.0', '40.0.0+a'].map((each, at) => requestOf(`a.example/a/b ${each}`, at))
   expect(select(fetches, { version }).items.map(({ item }) => item.split(' ')[1])).toEqual(expected)
 })
@@ -72,8 +72,8 @@ test('pages neither skip nor repeat fetches of the same millisecond', () => {
   ])
 })
 
-test('any text is a name that ends with its path', () => {
-  const pieces = fc.constantFrom(
+test('parsing any search text gives a name that ends with the parsed path', () => {
+  const fragments = fc.constantFrom(
     'git::',
     'https://',
     '//',
@@ -94,5 +94,5 @@ test('any text is a name that ends with its path', () => {
     const { name, path } = parseNameQuery(parts.join(''))
     return name.endsWith(path)
   }
-  fc.assert(fc.property(fc.array(pieces), endsWithPath), { seed: 1, numRuns: 1_000 })
+  fc.assert(fc.property(fc.array(fragments), endsWithPath), { seed: 1, numRuns: 1_000 })
 })

@@ -10,7 +10,7 @@ import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 export const Names = z.object({ items: z.array(z.string()) })
 export type Names = z.infer<typeof Names>
 
-/** A kind whose items are names, and whose work a test decides. Skips what is settled. */
+/** A job handler that calls `work` for each item name that has no outcome yet. */
 export function namesKind(
   work: (item: string, job: JobContext) => Promise<void>,
   options: Partial<Pick<JobKind<Names>, 'kind' | 'check'>> = {},
@@ -27,12 +27,12 @@ export function namesKind(
   }
 }
 
-/** The work of most tests: an item is done with three bytes. */
+/** Marks an item as done, with three bytes. */
 export async function done(item: string, job: JobContext): Promise<void> {
   job.settle(item, { outcome: 'done', bytes: 3 })
 }
 
-/** Jobs over a state store in memory, with what a test looks into. */
+/** Creates a scheduler on an in-memory state store, and returns it with the parts that tests inspect. */
 export function createJobs(kinds: readonly JobKind<Names>[], parts: Partial<JobsParts> = {}) {
   const { log, lines } = recordingLog()
   const clock = new StillClock()
@@ -43,7 +43,6 @@ export function createJobs(kinds: readonly JobKind<Names>[], parts: Partial<Jobs
   return { jobs, store, clock, clientWork, log, lines }
 }
 
-/** The job when it has ended. */
 export async function ended(jobs: Jobs, id: string): Promise<Job> {
   for (;;) {
     const job = jobs.get(id)
@@ -52,12 +51,11 @@ export async function ended(jobs: Jobs, id: string): Promise<Job> {
   }
 }
 
-/** All events of a job to its end. */
 export async function eventsOf(jobs: Jobs, id: string): Promise<JobEvent[]> {
   return await Array.fromAsync(jobs.events(id, AbortSignal.timeout(20_000)))
 }
 
-/** `count` names in order. */
+/** The names are in sorted order. */
 export function names(count: number): string[] {
   return Array.from({ length: count }, (_, n) => `item ${String(n).padStart(6, '0')}`)
 }

@@ -23,7 +23,7 @@ function gated() {
 }
 
 describe('a job', () => {
-  it('handles its items, reports each of them, and is kept with them after its end', async () => {
+  it('a job processes its items, and keeps their outcomes after it ends', async () => {
     const kind = namesKind(async (item, job) => {
       if (item === 'b') job.settle(item, { outcome: 'failed', reason: 'torn', code: 'UPSTREAM_INVALID' })
       else await done(item, job)
@@ -69,10 +69,10 @@ describe('a job', () => {
     expect((await ended(jobs, id)).outcomes.done).toBe(1)
   })
 
-  it('fails if its kind throws, with the reason, but without the text of unexpected errors', async () => {
-    const refused = new MirrorError('REQUEST_INVALID', 'no such thing', { problems: ['no such thing'] })
+  it('a job fails with the error of its handler, but hides the message of an unexpected error', async () => {
+    const rejection = new MirrorError('REQUEST_INVALID', 'no such thing', { problems: ['no such thing'] })
     for (const [error, reason] of [
-      [refused, 'no such thing'],
+      [rejection, 'no such thing'],
       [new Error('secret'), 'unexpected error; see the log of the mirror'],
     ] as const) {
       const kind = namesKind(() => Promise.reject(error))
@@ -82,22 +82,22 @@ describe('a job', () => {
     }
   })
 
-  it('is not created if the kind refuses the request', async () => {
-    const refused = new MirrorError('REQUEST_INVALID', 'no', { problems: ['no'] })
-    const kind = namesKind(done, { check: () => Promise.reject(refused) })
+  it('no job is created if its handler rejects the request', async () => {
+    const rejection = new MirrorError('REQUEST_INVALID', 'no', { problems: ['no'] })
+    const kind = namesKind(done, { check: () => Promise.reject(rejection) })
     const { jobs, store } = createJobs([kind])
-    await expect(jobs.start(kind, { items: [] })).rejects.toBe(refused)
+    await expect(jobs.start(kind, { items: [] })).rejects.toBe(rejection)
     expect(await store.journals()).toEqual([])
   })
 
-  it('fails with a reason if it has more than 100,000 items', async () => {
+  it('a job with more than 100,000 items fails with a reason', async () => {
     const kind = namesKind(done)
     const { jobs } = createJobs([kind])
     const { id } = await jobs.start(kind, { items: names(100_001) })
     expect(await ended(jobs, id)).toMatchObject({ state: 'failed', reason: expect.stringContaining('100000') })
   })
 
-  it('fails if its outcomes cannot be written, and runs again after the next start', async () => {
+  it('a job fails if its journal cannot be written, and runs again after a restart', async () => {
     const kind = namesKind(done)
     const store = new FullStore()
     const first = createJobs([kind], { store })
@@ -136,8 +136,8 @@ class FullStore extends MemoryStateStore {
   }
 }
 
-describe('several jobs', () => {
-  it('run in parallel: two that warm, one that verifies; the others wait', async () => {
+describe('the job queue', () => {
+  it('runs two warm jobs and one verify job in parallel, and queues the rest', async () => {
     const { work, begun, open } = gated()
     const warm = namesKind(work)
     const verify = namesKind(work, { kind: 'verify' })
@@ -160,7 +160,7 @@ describe('several jobs', () => {
     expect(begun.slice(3).sort()).toEqual(['verify 4', 'warm 2'])
   })
 
-  it('are listed newest first, in pages', async () => {
+  it('lists jobs newest first, in pages', async () => {
     const kind = namesKind(done)
     const { jobs } = createJobs([kind])
     const ids: string[] = []
@@ -172,7 +172,7 @@ describe('several jobs', () => {
     expect(second.next).toBeUndefined()
   })
 
-  it('are refused while a hundred are queued', async () => {
+  it('rejects a new job while 100 jobs are queued', async () => {
     const { work } = gated()
     const kind = namesKind(work)
     const { jobs } = createJobs([kind])
@@ -181,17 +181,17 @@ describe('several jobs', () => {
     await jobs.close()
   })
 
-  it('are refused beyond a hundred, even if all requests come at once', async () => {
+  it('enforces the limit of 100 queued jobs for concurrent requests too', async () => {
     const { work } = gated()
     const kind = namesKind(work)
     const { jobs } = createJobs([kind])
-    const asked = await Promise.allSettled(Array.from({ length: 300 }, () => jobs.start(kind, { items: ['a'] })))
-    expect(asked.filter(({ status }) => status === 'fulfilled').length).toBeLessThanOrEqual(102)
-    expect(asked.filter(({ status }) => status === 'fulfilled').length).toBeGreaterThanOrEqual(100)
+    const results = await Promise.allSettled(Array.from({ length: 300 }, () => jobs.start(kind, { items: ['a'] })))
+    expect(results.filter(({ status }) => status === 'fulfilled').length).toBeLessThanOrEqual(102)
+    expect(results.filter(({ status }) => status === 'fulfilled').length).toBeGreaterThanOrEqual(100)
     await jobs.close()
   })
 
-  it('are listed newest first, even if the clock was set back between two starts', async () => {
+  it('lists jobs newest first, even if the clock was set back across a restart', async () => {
     const kind = namesKind(done)
     const { jobs, store, clock } = createJobs([kind])
     const { id: first } = await jobs.start(kind, { items: ['a'] })
@@ -205,8 +205,8 @@ describe('several jobs', () => {
   })
 })
 
-describe('a cancelled job', () => {
-  it('stops its running work and starts nothing new; outcomes stay', async () => {
+describe('job cancellation', () => {
+  it('canceling a job stops its work, starts no new items, and keeps the outcomes so far', async () => {
     const { work, begun, open } = gated()
     const kind = namesKind(async (item, job) => (item === 'first' ? done(item, job) : work(item, job)))
     const { jobs, store } = createJobs([kind])
@@ -223,7 +223,7 @@ describe('a cancelled job', () => {
     expect((await again.jobs.items(id, { limit: 2 })).items.map(({ outcome }) => outcome)).toEqual(['done', null])
   })
 
-  it('never runs if it was still queued', async () => {
+  it('a job that is canceled while queued never runs', async () => {
     const { work, begun, open } = gated()
     const kind = namesKind(work, { kind: 'verify' })
     const { jobs } = createJobs([kind])
@@ -236,7 +236,7 @@ describe('a cancelled job', () => {
     expect(jobs.get(second.id).state).toBe('cancelled')
   })
 
-  it('stays cancelled if the process ends before its work has stopped', async () => {
+  it('a job stays canceled if the process ends before its work has stopped', async () => {
     const gate = Promise.withResolvers<void>()
     const kind = namesKind(() => gate.promise)
     const { jobs, store } = createJobs([kind])
@@ -252,7 +252,7 @@ describe('a cancelled job', () => {
     expect((await cancelling).state).toBe('cancelled')
   })
 
-  it('is cancelled after a restart if only the cancellation was written, not the end', async () => {
+  it('a job is canceled after a restart if its journal has the cancellation but no final state', async () => {
     const kind = namesKind(done)
     const { jobs, store } = createJobs([kind])
     await using journal = await store.journal('jobs-left')
@@ -265,7 +265,7 @@ describe('a cancelled job', () => {
     expect(jobs.get('left')).toMatchObject({ state: 'cancelled', progress: { done: 0 } })
   })
 
-  it('is not reported as cancelled once the process is stopping, because the next one resumes it', async () => {
+  it('canceling a job during shutdown fails with SHUTTING_DOWN', async () => {
     const kind = namesKind(gated().work)
     const { jobs } = createJobs([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
@@ -273,7 +273,7 @@ describe('a cancelled job', () => {
     expect(await failureOf(jobs.cancel(id))).toMatchObject({ code: 'SHUTTING_DOWN' })
   })
 
-  it('stays as it is if it had ended; an unknown one is not found', async () => {
+  it('canceling leaves an ended job unchanged, and fails for an unknown job', async () => {
     const kind = namesKind(done)
     const { jobs } = createJobs([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
@@ -283,8 +283,8 @@ describe('a cancelled job', () => {
   })
 })
 
-describe('after a restart', () => {
-  it('a job continues with the open items, decides each item once, and keeps its first start time', async () => {
+describe('jobs after a restart', () => {
+  it('a resumed job processes only its pending items, and keeps its original start time', async () => {
     const { work } = gated()
     const store = new MemoryStateStore()
     const before = namesKind(async (item, job) => (item < 'item 000003' ? done(item, job) : work(item, job)))
@@ -324,7 +324,7 @@ describe('after a restart', () => {
     expect(second.lines).toContainEqual(expect.objectContaining({ job: 'broken', level: 'error' }))
   })
 
-  it('a damaged entry loses only its item, which is repeated', async () => {
+  it('a damaged journal entry affects only its item, which is processed again', async () => {
     const store = new MemoryStateStore()
     const { work } = gated()
     const before = namesKind(async (item, job) => (item === 'a' ? done(item, job) : work(item, job)))
@@ -341,7 +341,7 @@ describe('after a restart', () => {
     expect(await ended(second.jobs, id)).toMatchObject({ progress: { done: 2 } })
   })
 
-  it('a job fails if its kind can no longer read the request', async () => {
+  it('a job fails if its stored request does not match the schema of its handler', async () => {
     const store = new MemoryStateStore()
     const { work } = gated()
     const before = namesKind(work)
@@ -351,21 +351,21 @@ describe('after a restart', () => {
   })
 })
 
-describe('jobs that have ended', () => {
-  it('are kept for 30 days', async () => {
+describe('job retention', () => {
+  it('deletes ended jobs after 30 days', async () => {
     const kind = namesKind(done)
     const { jobs, store, clock } = createJobs([kind])
     const old = await jobs.start(kind, { items: ['a'] })
     await ended(jobs, old.id)
     clock.advance(31 * 24 * 3_600_000)
-    const young = await jobs.start(kind, { items: ['a'] })
-    await ended(jobs, young.id)
+    const recent = await jobs.start(kind, { items: ['a'] })
+    await ended(jobs, recent.id)
     await settle()
-    expect(jobs.list({ limit: 10 }).items.map(({ id }) => id)).toEqual([young.id])
-    expect(await store.journals()).toEqual([`jobs-${young.id}`])
+    expect(jobs.list({ limit: 10 }).items.map(({ id }) => id)).toEqual([recent.id])
+    expect(await store.journals()).toEqual([`jobs-${recent.id}`])
   })
 
-  it('are 200 at most, the newest', async () => {
+  it('keeps only the newest 200 ended jobs', async () => {
     const kind = namesKind(done)
     const { jobs, store } = createJobs([kind])
     const ids: string[] = []
@@ -380,8 +380,8 @@ describe('jobs that have ended', () => {
   })
 })
 
-describe('events', () => {
-  it('start with the job, report items, and end with the job in its final state', async () => {
+describe('job events', () => {
+  it('the event stream starts with the job, reports its items, and ends with its final state', async () => {
     const { work, open } = gated()
     const kind = namesKind(async (item, job) => {
       job.progress(item, 1, 3)
@@ -403,7 +403,7 @@ describe('events', () => {
     ).toHaveLength(1)
   })
 
-  it('continue as long as the job runs', async () => {
+  it('the event stream reports each item while the job is still running', async () => {
     const gates = names(3).map(() => Promise.withResolvers<void>())
     const kind = namesKind(async (item, job) => {
       await gates[names(3).indexOf(item)]?.promise
@@ -414,7 +414,7 @@ describe('events', () => {
     const seen: string[] = []
     for await (const { event, data } of jobs.events(id, AbortSignal.timeout(20_000))) {
       if (event === 'item') seen.push(data.item)
-      // The next item is decided only when the one before was told of.
+      // Each item finishes only after the previous item's event has arrived.
       gates[seen.length]?.resolve()
     }
     expect(seen).toEqual(names(3))
@@ -438,23 +438,23 @@ describe('events', () => {
     expect(rest.at(-1)).toMatchObject({ event: 'job', data: { state: 'done', progress: { done: 500 } } })
   })
 
-  it('end if the reader leaves or the process stops', async () => {
+  it('the event stream ends when the reader aborts or the process stops', async () => {
     const { work } = gated()
     const kind = namesKind(work)
     const { jobs } = createJobs([kind])
     const { id } = await jobs.start(kind, { items: ['a'] })
-    const leaving = new AbortController()
+    const cancellation = new AbortController()
     await settle()
-    const left = Array.fromAsync(jobs.events(id, leaving.signal))
+    const left = Array.fromAsync(jobs.events(id, cancellation.signal))
     const stopped = Array.fromAsync(jobs.events(id, new AbortController().signal))
     await settle()
-    leaving.abort()
+    cancellation.abort()
     expect((await left).at(-1)).toMatchObject({ data: { state: 'running' } })
     await jobs.close()
     expect((await stopped).at(-1)).toMatchObject({ data: { state: 'running' } })
   })
 
-  it('of an unknown job are refused at once', async () => {
+  it('requesting the events of an unknown job throws immediately', async () => {
     const { jobs } = createJobs([])
     expect(() => jobs.events('nothing', new AbortController().signal)).toThrow('there is no job')
   })

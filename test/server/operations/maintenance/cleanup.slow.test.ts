@@ -56,8 +56,8 @@ async function openPost(mirror: TestMirror, path: string, type: string) {
   )
 }
 
-/** Starts a cleanup, and holds it at the archive of its first item. */
-async function startHeldCleanup() {
+/** Starts a cleanup, and pauses it before it deletes the archive of its first item. */
+async function startPausedCleanup() {
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const wrapBlobs = (blobs: BlobStore): BlobStore => {
     const remove = blobs.delete.bind(blobs)
@@ -84,7 +84,7 @@ async function startHeldCleanup() {
   }
 }
 
-describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
+describe.runIf(gitHttpBackend())('purge --unpinned on a sealed mirror', () => {
   beforeAll(async () => {
     stage = await GitStage.open()
     for (const name of ['net', 'network']) await stage.publish(name)
@@ -98,7 +98,7 @@ describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
   })
   afterAll(() => stage[Symbol.asyncDispose]())
 
-  test('removes the unpinned items of every kind, with the bytes that its dry run has shown', async () => {
+  test('removes unpinned items of every kind, and frees the bytes that the dry run predicted', async () => {
     await using mirror = await startSealed()
     await run(mirror, 'warm', 'acme/alpha', REPOSITORY, '--strict', '--pin', 'needed')
     const plan = JSON.parse(await run(mirror, 'purge', '--unpinned', '--dry-run', '--json'))
@@ -124,32 +124,32 @@ describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
     expect(await importsOf('acme/alpha@1.0.0')).toHaveLength(1)
   })
 
-  test('gives way to an import, and the audit log names what it had removed', async () => {
-    await using held = await startHeldCleanup()
-    const { mirror } = held
+  test('a cleanup stops when an import starts, and audits what it has removed', async () => {
+    await using paused = await startPausedCleanup()
+    const { mirror } = paused
     const bytes = await readFile(tar)
     const upload = await openPost(mirror, '/import', 'application/x-tar')
     upload.write(bytes.subarray(0, 100))
     await expect
       .poll(async () => (await purge(mirror, { prefix: 'acme/', dryRun: true })).json.error)
       .toContain('an import is running')
-    held.resume()
-    await expect.poll(held.audited).toMatchObject([{ result: 'failed', versions: [`${HOST}/acme/alpha 1.0.0`] }])
+    paused.resume()
+    await expect.poll(paused.audited).toMatchObject([{ result: 'failed', versions: [`${HOST}/acme/alpha 1.0.0`] }])
     await once(upload.end(bytes.subarray(100)), 'response')
     upload.destroy()
     expect(await planned(mirror, { prefix: 'acme/' })).toEqual([ALPHA, ALPHABET, MODULE])
   })
 
-  test('stops when its client leaves, and the audit log names what it had removed', async () => {
-    await using held = await startHeldCleanup()
-    held.request.destroy()
-    await expect.poll(() => held.mirror.logText).toContain('/purge')
-    held.resume()
-    await expect.poll(held.audited).toMatchObject([{ result: 'done', versions: [`${HOST}/acme/alpha 1.0.0`] }])
-    expect(await cached(held.mirror)).toEqual(ALL.filter((item) => item !== ALPHA))
+  test('a cleanup stops when its client disconnects, and audits what it has removed', async () => {
+    await using paused = await startPausedCleanup()
+    paused.request.destroy()
+    await expect.poll(() => paused.mirror.logText).toContain('/purge')
+    paused.resume()
+    await expect.poll(paused.audited).toMatchObject([{ result: 'done', versions: [`${HOST}/acme/alpha 1.0.0`] }])
+    expect(await cached(paused.mirror)).toEqual(ALL.filter((item) => item !== ALPHA))
   })
 
-  test('needs a real prefix or age while no pin protects anything, and readable pin sets', async () => {
+  test('a cleanup requires a prefix or age if nothing is pinned, and fails on an unreadable pin set', async () => {
     await using mirror = await startSealed()
     for (const body of [{}, { prefix: ' ' }, { unusedFor: '0s' }, { unusedFor: '90' }, { only: ALL }])
       expect((await purge(mirror, body)).status, JSON.stringify(body)).toBe(400)
@@ -164,7 +164,7 @@ describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
     expect(await cached(mirror)).toEqual(ALL)
   })
 
-  test('never takes a complete address for the beginning of another, even after that item is gone', async () => {
+  test('never treats a complete address as a prefix of another, even after that item is gone', async () => {
     await using mirror = await startSealed()
     for (const prefix of [`${HOST}/acme/alpha`, `${REPOSITORY}.git`]) {
       expect((await purge(mirror, { prefix })).json.removed).toHaveLength(1)
@@ -173,7 +173,7 @@ describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
     expect(await cached(mirror)).toEqual([LONGER, ALPHABET, MODULE])
   })
 
-  test('counts the age from the last import or request, also after a restart without the inventory', async () => {
+  test('measures unused time from the last import or request, even after the inventory is lost', async () => {
     days = 200
     await using mirror = await startSealed()
     const unused = async () => {
@@ -198,25 +198,35 @@ describe.runIf(gitHttpBackend())('a cleanup of a sealed mirror', () => {
     expect((await askAdmin(mirror, '/modules')).json.items).toMatchObject([{ lastUsedAt: null }])
   })
 
-  test.runIf(terminalAvailable())('removes only what it has shown, and nothing that was pinned since', async () => {
-    days = 0
-    await using mirror = await startSealed()
-    await run(mirror, 'pin', 'set', 'early', 'acme/alpha')
-    const args = ['purge', '--unpinned', '--server', mirror.adminUrl, '--ca-file', join(mirror.dataDir, 'trust/ca.pem')]
-    const env = { TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror) }
-    const question = /acme\/alphabet.*Remove 4 items, [\d.]+ k?B\?/s
-    await using declined = runOnTerminal(args, env)
-    await declined.waitFor(question)
-    declined.type('\r')
-    expect([await declined.exitCode, await cached(mirror)]).toEqual([1, ALL])
-    await using confirmed = runOnTerminal(args, env)
-    await confirmed.waitFor(question)
-    await run(mirror, 'pin', 'set', 'early', 'acme/alphabet', REPOSITORY)
-    confirmed.type('y\r')
-    expect([await confirmed.exitCode, await cached(mirror)]).toEqual([0, [REPOSITORY, ALPHA, ALPHABET]])
-  })
+  test.runIf(terminalAvailable())(
+    'removes only the items shown in the prompt, and skips items pinned since then',
+    async () => {
+      days = 0
+      await using mirror = await startSealed()
+      await run(mirror, 'pin', 'set', 'early', 'acme/alpha')
+      const args = [
+        'purge',
+        '--unpinned',
+        '--server',
+        mirror.adminUrl,
+        '--ca-file',
+        join(mirror.dataDir, 'trust/ca.pem'),
+      ]
+      const env = { TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror) }
+      const question = /acme\/alphabet.*Remove 4 items, [\d.]+ k?B\?/s
+      await using declined = runOnTerminal(args, env)
+      await declined.waitFor(question)
+      declined.type('\r')
+      expect([await declined.exitCode, await cached(mirror)]).toEqual([1, ALL])
+      await using confirmed = runOnTerminal(args, env)
+      await confirmed.waitFor(question)
+      await run(mirror, 'pin', 'set', 'early', 'acme/alphabet', REPOSITORY)
+      confirmed.type('y\r')
+      expect([await confirmed.exitCode, await cached(mirror)]).toEqual([0, [REPOSITORY, ALPHA, ALPHABET]])
+    },
+  )
 
-  test('leaves the files of an in-house origin, which still serves them', async () => {
+  test('keeps the files of an in-house origin, which can still be served', async () => {
     const [source, directory] = [stage.newPath(), stage.newPath()]
     await Promise.all([mkdir(source), mkdir(directory)])
     await writeFile(join(source, 'main.tf'), 'locals {}\n')

@@ -15,7 +15,7 @@ import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 export const defaultHost = parseHostname('registry.example.test')
 
-/** The use cases of operators, over the use cases of providers and modules, which share their stores. */
+/** Builds refresh and purge on top of provider and module use cases that share their stores. */
 export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
   const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
   const { records, blobs, inventory, cachedProviders, holds, shutdown, log, clock } = parts
@@ -41,15 +41,15 @@ export async function createMaintenance(options: PartsOptions = {}, { isSealed =
   return { ...parts, module, cachedModules, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 
-/** What a client of the network mirror would be told and given of a version, by platform: the digests. */
+/** Returns a version's digests by platform: those in its metadata, and those of its stored archives. */
 export async function servedBy(
   { cachedProviders, blobs }: Pick<TestParts, 'cachedProviders' | 'blobs'>,
   id: ReleaseId,
 ) {
   const { release, archives } = await cachedProviders.find(id)
-  const told = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
-  const given = await Promise.all(
+  const advertised = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
+  const archived = await Promise.all(
     [...archives].map(async ([name, { digest }]) => [name, (await blobs.stat(digest))?.digest ?? 'lost'] as const),
   )
-  return { told: Object.fromEntries(told), given: Object.fromEntries(given) }
+  return { advertised: Object.fromEntries(advertised), archived: Object.fromEntries(archived) }
 }

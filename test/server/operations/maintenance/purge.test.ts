@@ -27,7 +27,7 @@ async function download({ archives }: Maintenance, address = widget, version = v
 }
 
 /** Two platforms of 1.0.0 and one of 2.0.0, signed. */
-async function filled() {
+async function createFilledCache() {
   const maintenance = await createMaintenance()
   await maintenance.upstream.publish('1.0.0', { key })
   await maintenance.upstream.publish('2.0.0', { key })
@@ -41,13 +41,13 @@ async function filled() {
 
 const names = [`${WIDGET} 1.0.0 linux_amd64`, `${WIDGET} 1.0.0 linux_arm64`, `${WIDGET} 2.0.0 linux_amd64`]
 
-describe('purging', () => {
+describe('purge', () => {
   it.each([
     ['one package', { version: v1, platform: arm }, [1]],
     ['a version', { version: v1 }, [0, 1]],
     ['a provider', {}, [0, 1, 2]],
-  ])('%s removes that and nothing else, with its files', async (_, scope, gone) => {
-    const maintenance = await filled()
+  ])('purging %s removes exactly its items and their files', async (_, scope, gone) => {
+    const maintenance = await createFilledCache()
     const sizes = await Promise.all(
       maintenance.digests.map(async (digest) => (await maintenance.blobs.stat(digest))?.size ?? 0),
     )
@@ -60,8 +60,8 @@ describe('purging', () => {
       expect((await maintenance.blobs.stat(digest)) === undefined).toBe(gone.includes(index))
   })
 
-  it('leaves the version frozen', async () => {
-    const maintenance = await filled()
+  it('a purged version stays frozen, so a changed archive is rejected', async () => {
+    const maintenance = await createFilledCache()
     await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: false })
     expect(await download(maintenance)).toBe(maintenance.digests[0])
     await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: false })
@@ -69,8 +69,8 @@ describe('purging', () => {
     expect(await failureOf(download(maintenance))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
   })
 
-  it('with forget accepts whatever the origin has now, in this process too', async () => {
-    const maintenance = await filled()
+  it('purging with forget accepts the current files of the origin without a restart', async () => {
+    const maintenance = await createFilledCache()
     await maintenance.upstream.publish('1.0.0', { key, generation: 2 })
     await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: true })
     expect(await maintenance.cachedProviders.find(widgetV1)).toMatchObject({ release: undefined, frozen: undefined })
@@ -78,8 +78,8 @@ describe('purging', () => {
     expect((await maintenance.cachedProviders.find(widgetV1)).release?.generation).toBe(1)
   })
 
-  it('with forget for one version still requires signatures', async () => {
-    const maintenance = await filled()
+  it('signatures stay required after forgetting one version, until the provider is forgotten', async () => {
+    const maintenance = await createFilledCache()
     await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: true })
     await maintenance.upstream.publish('1.0.0')
     expect(await failureOf(download(maintenance))).toMatchObject({ code: 'SIGNATURE_REQUIRED' })
@@ -88,8 +88,8 @@ describe('purging', () => {
     await download(maintenance)
   })
 
-  it('keeps pinned items, names them, and does not forget their evidence', async () => {
-    const maintenance = await filled()
+  it('keeps and lists pinned items, and does not forget their checksums', async () => {
+    const maintenance = await createFilledCache()
     await maintenance.pins.put('ci', () => ({ items: [names[0] ?? ''] }))
     const result = await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
     expect(result).toMatchObject({ pinned: [names[0]], removed: [names[1], names[2]] })
@@ -101,7 +101,7 @@ describe('purging', () => {
   })
 
   it('keeps a file that another provider needs', async () => {
-    const maintenance = await filled()
+    const maintenance = await createFilledCache()
     await download(maintenance, gadget)
     const result = await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: false })
     expect(result.removed).toHaveLength(2)
@@ -110,14 +110,14 @@ describe('purging', () => {
   })
 
   it('deletes the hashes of deleted files', async () => {
-    const maintenance = await filled()
+    const maintenance = await createFilledCache()
     await expect.poll(() => maintenance.records.get(['hashes', maintenance.digests[2] ?? ''])).toBeDefined()
     await maintenance.purge.purge({ kind: 'provider', address: widget, version: v2 }, { forget: false })
     expect(await maintenance.records.get(['hashes', maintenance.digests[2] ?? ''])).toBeUndefined()
   })
 
   it('removes unreadable records too', async () => {
-    const maintenance = await filled()
+    const maintenance = await createFilledCache()
     const record = ['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0', 'archives', 'linux_amd64']
     await maintenance.records.put(record, { format: 9 })
     const again = await createMaintenance(maintenance)
@@ -129,13 +129,13 @@ describe('purging', () => {
     ['a provider', { kind: 'provider', address: gadget }],
     ['a version', { kind: 'provider', address: widget, version: assertVersion('9.0.0') }],
     ['a module', { kind: 'module', ...net }],
-  ] as const)('%s that is not cached is an error', async (_, scope) => {
-    const maintenance = await filled()
+  ] as const)('purging %s that is not cached fails with ITEM_NOT_FOUND', async (_, scope) => {
+    const maintenance = await createFilledCache()
     for (const forget of [false, true])
       expect(await failureOf(maintenance.purge.purge(scope, { forget }))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
   })
 
-  it('forgets evidence without an archive, and refuses to forget that of one platform', async () => {
+  it('forgets a release that has no cached archive, but rejects forget for a single platform', async () => {
     const maintenance = await createMaintenance()
     await maintenance.upstream.publish('1.0.0')
     await maintenance.releases.get(widgetV1, newCall())
@@ -146,7 +146,7 @@ describe('purging', () => {
     expect((await maintenance.cachedProviders.find(widgetV1)).release).toBeUndefined()
   })
 
-  it('a module removes all versions that are not pinned', async () => {
+  it('purging a module removes all its unpinned versions', async () => {
     const maintenance = await createMaintenance()
     const other = moduleId('net', '2.0.0')
     const { value } = await maintenance.module.modules.get(everything, net, newCall())
@@ -161,7 +161,7 @@ describe('purging', () => {
     })
     expect(await maintenance.blobs.stat(value.digest)).toBeUndefined()
   })
-  it('a module version must come back unchanged, until it is forgotten', async () => {
+  it('a purged module version must be unchanged when refetched, unless it was forgotten', async () => {
     const maintenance = await createMaintenance()
     const { modules, upstream } = maintenance.module
     const { value } = await modules.get(everything, net, newCall())

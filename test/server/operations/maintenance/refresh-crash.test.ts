@@ -26,8 +26,8 @@ const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
 const bytes = (generation: number) => (platform: string) =>
   Buffer.from(platform === 'darwin_arm64' ? 'same in all' : `${platform} ${generation}`)
 
-/** Both stores of a process that dies before its so-manieth change of them. */
-function dying(records: RecordStore, blobs: BlobStore, changesLeft: number) {
+/** Wraps both stores to simulate a crash after `changesLeft` writes. */
+function createCrashingStores(records: RecordStore, blobs: BlobStore, changesLeft: number) {
   let left = changesLeft
   const death = Promise.withResolvers<void>()
   const change = <T>(action: () => Promise<T>): Promise<T> => {
@@ -54,7 +54,7 @@ function dying(records: RecordStore, blobs: BlobStore, changesLeft: number) {
   }
 }
 
-/** Holds every platform of the first generation; the upstream offers the second. */
+/** Caches every platform of the first generation. The upstream then offers the second. */
 async function stage(stores: { records: RecordStore; blobs: BlobStore }) {
   const upstream = new ScriptedUpstream()
   const parts = createParts({ ...stores, upstream })
@@ -68,55 +68,56 @@ async function stage(stores: { records: RecordStore; blobs: BlobStore }) {
   return { upstream, old, offered: Object.fromEntries(PLATFORMS.map((name) => [name, upstream.digest('1.0.0', name)])) }
 }
 
-/** What is held, as a process that starts now sees it: the old state or the new one, whole. */
-async function judge(
+/** Asserts that a newly started process sees either the complete old state or the complete new state. */
+async function assertOldOrNew(
   parts: ReturnType<typeof createParts>,
   staged: Awaited<ReturnType<typeof stage>>,
 ): Promise<'old' | 'new'> {
   const state = await servedBy(parts, id)
   if (isDeepStrictEqual(state, staged.old)) return 'old'
-  expect(state.told).toEqual(staged.offered)
-  for (const [name, digest] of Object.entries(state.given)) expect([name, digest]).toEqual([name, staged.offered[name]])
-  expect(state.given).toEqual({ darwin_arm64: staged.offered.darwin_arm64 })
+  expect(state.advertised).toEqual(staged.offered)
+  for (const [name, digest] of Object.entries(state.archived))
+    expect([name, digest]).toEqual([name, staged.offered[name]])
+  expect(state.archived).toEqual({ darwin_arm64: staged.offered.darwin_arm64 })
   return 'new'
 }
 
-describe('a process that dies while it replaces a release', () => {
-  it('leaves the old generation or the new one, whenever it dies, before and after the next start', async () => {
+describe('a crash while a release is replaced', () => {
+  it('a crash at any write leaves either the old release or the new one, also after recovery', async () => {
     const seen: string[] = []
     for (let step = 0; ; step++) {
       const stores = { records: new MemoryRecordStore(), blobs: new MemoryBlobStore() }
       const staged = await stage(stores)
-      const mortal = dying(stores.records, stores.blobs, step)
-      const process = await createMaintenance({ ...mortal, upstream: staged.upstream })
+      const crashing = createCrashingStores(stores.records, stores.blobs, step)
+      const process = await createMaintenance({ ...crashing, upstream: staged.upstream })
       const outcome = await Promise.race([
         process.refresh.refresh(request, { accept: true }).then(() => 'ended'),
-        // What was begun before may end.
-        mortal.died.then(() => delay(5, 'died')),
+        // Let writes that have already started finish.
+        crashing.died.then(() => delay(5, 'died')),
       ])
       const next = createParts({ ...stores, upstream: staged.upstream })
-      const state = await judge(next, staged)
+      const state = await assertOldOrNew(next, staged)
       await next.replacement.resume()
-      expect(await judge(createParts(stores), staged)).toBe(state)
+      expect(await assertOldOrNew(createParts(stores), staged)).toBe(state)
       expect(await stores.records.children(['replacements'])).toEqual([])
       expect((await next.cachedProviders.records.readRetired(widgetV1)).size).toBe(0)
-      // Between a record and its blob a crash leaves a blob that nobody names: `verify` finds it.
-      const stale = await stores.blobs.stat(String(staged.old.given.linux_amd64))
+      // A crash between deleting a record and its blob leaves an orphan blob, which `verify` finds.
+      const stale = await stores.blobs.stat(String(staged.old.archived.linux_amd64))
       if (state === 'old') expect(stale).toBeDefined()
       if (outcome === 'ended') expect(stale).toBeUndefined()
       seen.push(state)
       if (outcome === 'ended') break
     }
-    // The old one while evidence is written, the new one while the old archives are removed.
+    // The state is old while verification files are written, and new while the old archives are removed.
     expect(seen.indexOf('new')).toBeGreaterThan(2)
     expect(seen.lastIndexOf('old')).toBe(seen.indexOf('new') - 1)
     expect(seen.length - seen.indexOf('new')).toBeGreaterThan(5)
   })
 
-  it('with SIGKILL, on a real disk, leaves the old generation or the new one', async () => {
+  it('SIGKILL on a real disk leaves either the old release or the new one', async () => {
     const records = ['records', 'providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0']
-    // Each kill waits for one more thing on the disk.
-    const moments: [string, (dataDir: string) => Promise<boolean>][] = [
+    // Each run is killed at a later step, which is detected on disk.
+    const killPoints: [string, (dataDir: string) => Promise<boolean>][] = [
       ['begun', async (dataDir) => existsSync(join(dataDir, 'records', 'replacements'))],
       [
         'released',
@@ -125,18 +126,18 @@ describe('a process that dies while it replaces a release', () => {
       ['removing', async (dataDir) => !existsSync(join(dataDir, ...records, 'archives', 'linux_amd64.json'))],
     ]
     const seen: string[] = []
-    for (const [moment, hasCome] of moments) {
+    for (const [killPoint, isReached] of killPoints) {
       const dataDir = await mkdtemp(join(tmpdir(), 'test-replacement-'))
       try {
         const process = fileURLToPath(new URL('./refresh-process.ts', import.meta.url))
         using child = fork(process, [dataDir], { env: PROCESS_ENV })
         const exited = once(child, 'exit')
-        // It tells when everything is held and it begins to replace.
+        // The child sends a message when everything is cached and the replacement starts.
         await Promise.race([once(child, 'message'), exited])
-        await expect.poll(() => hasCome(dataDir), { interval: 0, message: moment }).toBe(true)
+        await expect.poll(() => isReached(dataDir), { interval: 0, message: killPoint }).toBe(true)
         child.kill('SIGKILL')
         await exited
-        seen.push(`${moment}: ${await judgeFolder(dataDir)}`)
+        seen.push(`${killPoint}: ${await assertDirectoryOldOrNew(dataDir)}`)
       } finally {
         await rm(dataDir, { recursive: true, force: true })
       }
@@ -150,18 +151,18 @@ async function textOf(file: string): Promise<string> {
   return await readFile(file, 'utf8').catch(() => '')
 }
 
-async function judgeFolder(dataDir: string): Promise<'old' | 'new'> {
-  await using folder = await openDataDirectory({ dataDir, log: recordingLog().log })
-  const blobs = new CheckedBlobStore(folder.blobs, {
+async function assertDirectoryOldOrNew(dataDir: string): Promise<'old' | 'new'> {
+  await using directory = await openDataDirectory({ dataDir, log: recordingLog().log })
+  const blobs = new CheckedBlobStore(directory.blobs, {
     recheckAfterMs: () => 1e9,
     now: Date.now,
     onDamaged: () => undefined,
   })
   const staged = await stage({ records: new MemoryRecordStore(), blobs: new MemoryBlobStore() })
-  const next = createParts({ records: folder.records, blobs })
-  const state = await judge(next, staged)
+  const next = createParts({ records: directory.records, blobs })
+  const state = await assertOldOrNew(next, staged)
   await next.replacement.resume()
-  expect(await judge(createParts({ records: folder.records, blobs }), staged)).toBe(state)
+  expect(await assertOldOrNew(createParts({ records: directory.records, blobs }), staged)).toBe(state)
   expect(await readdir(join(dataDir, 'quarantine'))).toEqual([])
   return state
 }

@@ -5,20 +5,20 @@ import { createParts, newCall, recordingLog, v1, widget } from '../../mirror/par
 import { ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
 import { createMaintenance } from './maintenance-fixture.ts'
 
-/*
- * A process for `refresh-crash.test.ts`, which kills it: fills the data folder that it is given, tells so, and replaces
- * the release in it.
+/**
+ * A child process that `refresh-crash.test.ts` kills. It fills the given data directory, notifies its parent, and then
+ * replaces the release.
  */
 const [dataDir = ''] = process.argv.slice(2)
 const { log } = recordingLog()
-const folder = await openDataDirectory({ dataDir, log })
-const blobs = new CheckedBlobStore(folder.blobs, {
+const directory = await openDataDirectory({ dataDir, log })
+const blobs = new CheckedBlobStore(directory.blobs, {
   recheckAfterMs: () => 1e9,
   now: Date.now,
   onDamaged: () => undefined,
 })
 const upstream = new ScriptedUpstream()
-const stores = { records: folder.records, blobs, upstream }
+const stores = { records: directory.records, blobs, upstream }
 const bytes = (generation: number) => (platform: string) =>
   Buffer.from(platform === 'darwin_arm64' ? 'same in all' : `${platform} ${generation}`)
 await upstream.publish('1.0.0', { bytes: bytes(1) })
@@ -31,5 +31,5 @@ await upstream.publish('1.0.0', { bytes: bytes(2) })
 const { refresh } = await createMaintenance(stores)
 process.send?.('held')
 await refresh.refresh({ address: 'acme/widget', version: '1.0.0' }, { accept: true })
-// Whoever began this ends it.
+// Stay alive until the parent kills this process.
 setTimeout(() => undefined, 20_000)

@@ -34,8 +34,8 @@ async function download({ archives }: TestParts, platform = linux): Promise<stri
   return blob.digest
 }
 
-/** A version with an archive that is held, which its origin has then released anew. */
-async function released(options: Parameters<typeof createMaintenance>[0] = {}, publication = {}) {
+/** Caches an archive of a version, which the origin then republishes. */
+async function createRepublished(options: Parameters<typeof createMaintenance>[0] = {}, publication = {}) {
   const parts = await createMaintenance(options)
   await parts.upstream.publish('1.0.0', publication)
   const held = await download(parts)
@@ -46,8 +46,8 @@ async function released(options: Parameters<typeof createMaintenance>[0] = {}, p
   return { ...parts, held, before, after }
 }
 
-describe('refreshing a list', () => {
-  it('asks the origin even if the list is fresh, and returns the new versions', async () => {
+describe('refreshing a version list', () => {
+  it('queries the origin even if the version list is fresh, and returns the new versions', async () => {
     const { upstream, refresh, providerLists } = await createMaintenance()
     await upstream.publish('1.0.0')
     await providerLists.list(widget, newCall())
@@ -69,7 +69,7 @@ describe('refreshing a list', () => {
     await upstream.publish('1.0.0')
     await providerLists.list(widget, newCall())
     upstream.beforeVersions = () => Promise.reject(outage())
-    for (let turn = 0; turn < 2; turn++)
+    for (let attempt = 0; attempt < 2; attempt++)
       expect(await failureOf(refresh.refresh({ address: 'acme/widget' }, { accept: false }))).toMatchObject({
         code: 'UPSTREAM_UNREACHABLE',
       })
@@ -77,7 +77,7 @@ describe('refreshing a list', () => {
     expect(await refresh.refresh({ address: 'acme/widget' }, { accept: false })).toMatchObject({ outcome: 'unchanged' })
   })
 
-  it('lets the refused archives of all versions of the provider be downloaded again, and no others', async () => {
+  it('allows rejected archives of the refreshed provider to be downloaded again, but no others', async () => {
     const parts = await createMaintenance()
     const ids = [
       { address: widget, version: v1, platform: linux },
@@ -104,7 +104,7 @@ describe('refreshing a list', () => {
     expect(await outcomes()).toEqual(['served', 'served', 'CHECKSUM_MISMATCH'])
   })
 
-  it('of a module returns the new versions', async () => {
+  it('reports an unchanged version list of a module', async () => {
     const { refresh, module } = await createMaintenance()
     await module.modules.get(everything, moduleId('net'), newCall())
     expect(await refresh.refresh({ address: 'acme/net/aws' }, { accept: false })).toMatchObject({
@@ -117,12 +117,12 @@ describe('refreshing a list', () => {
     ['a/b/c/d/e', 'INVALID_ADDRESS'],
     ['acme/wid\0get', 'HOSTILE_INPUT'],
     ['', 'INVALID_ADDRESS'],
-  ])('of %j is refused', async (address, code) => {
+  ])('rejects the invalid address %j', async (address, code) => {
     const { refresh } = await createMaintenance()
     expect(await failureOf(refresh.refresh({ address }, { accept: false }))).toMatchObject({ code })
   })
 
-  it('is refused by a sealed mirror', async () => {
+  it('a sealed mirror rejects a refresh', async () => {
     const { refresh, upstream } = await createMaintenance({}, { isSealed: true })
     expect(await failureOf(refresh.refresh(request, { accept: true }))).toMatchObject({ code: 'REQUEST_INVALID' })
     expect(upstream.asked).toEqual([])
@@ -130,7 +130,7 @@ describe('refreshing a list', () => {
 })
 
 describe('refreshing a version', () => {
-  it('fetches all documents, even if the version is fresh and complete', async () => {
+  it('refetches all metadata, even if the version is fresh and complete', async () => {
     const parts = await createMaintenance()
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
     await download(parts)
@@ -143,15 +143,15 @@ describe('refreshing a version', () => {
     })
   })
 
-  it('fails while the origin cannot confirm it', async () => {
-    const { refresh, upstream } = await released()
+  it('refreshing a version fails while the origin is unreachable', async () => {
+    const { refresh, upstream } = await createRepublished()
     upstream.beforeRelease = () => Promise.reject(outage())
     for (const accept of [false, true])
       expect(await failureOf(refresh.refresh(request, { accept }))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
   })
 
-  it('that was released again lists every changed file with both digests, and changes nothing', async () => {
-    const parts = await released()
+  it('lists the changed files of a republished version with both digests, and replaces nothing', async () => {
+    const parts = await createRepublished()
     const failure = await failureOf(parts.refresh.refresh(request, { accept: false }))
     const changes = Object.keys(parts.before).map((name) => ({
       ...{ filename: `widget_1.0.0_${name}.zip`, held: parts.before[name], offered: parts.after[name] },
@@ -160,18 +160,18 @@ describe('refreshing a version', () => {
     expect(failure.message).toContain(parts.before.linux_amd64)
     expect(failure.message).toContain(parts.after.linux_amd64)
     expect(failure.message).toContain('2 more files')
-    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+    expect(await servedBy(parts, id)).toEqual({ advertised: parts.before, archived: { linux_amd64: parts.held } })
     expect(await download(parts)).toBe(parts.held)
   })
 
-  it('with accept replaces the files for all clients, and deletes the old ones', async () => {
-    const parts = await released()
+  it('refreshing with accept replaces the files for all clients, and deletes the old ones', async () => {
+    const parts = await createRepublished()
     const epoch = parts.cachedProviders.epochs.of('registry.example.test/acme/widget')
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({
       ...{ outcome: 'replaced', added: [], changes: expect.arrayContaining([expect.anything()]) },
     })
     expect(epoch.isCurrent).toBe(false)
-    expect(await servedBy(parts, id)).toEqual({ told: parts.after, given: {} })
+    expect(await servedBy(parts, id)).toEqual({ advertised: parts.after, archived: {} })
     expect(await parts.blobs.stat(parts.held)).toBeUndefined()
     expect(await download(parts)).toBe(parts.after.linux_amd64)
     const packages = await parts.providers.listPackages(everything, widgetV1, newCall())
@@ -180,8 +180,8 @@ describe('refreshing a version', () => {
     expect([release?.generation, frozen?.generation, archives.get('linux_amd64')?.generation]).toEqual([2, 2, 2])
   })
 
-  it('freezes what was accepted: the next change must be accepted again', async () => {
-    const parts = await released()
+  it('freezes an accepted release, so that the next change needs accept again', async () => {
+    const parts = await createRepublished()
     await parts.refresh.refresh(request, { accept: true })
     await parts.upstream.publish('1.0.0', { generation: 3 })
     expect(await failureOf(parts.refresh.refresh(request, { accept: false }))).toMatchObject({
@@ -194,7 +194,7 @@ describe('refreshing a version', () => {
 
   it('keeps archives whose bytes did not change', async () => {
     const bytes = (platform: string) => Buffer.from(platform === 'linux_arm64' ? 'same' : platform)
-    const parts = await released({}, { bytes, key })
+    const parts = await createRepublished({}, { bytes, key })
     const same = await download(parts, arm)
     await parts.upstream.publish('1.0.0', {
       bytes: (name: string) => Buffer.from(`${bytes(name)}${name === 'linux_arm64' ? '' : 2}`),
@@ -208,7 +208,7 @@ describe('refreshing a version', () => {
     })
   })
 
-  it('names files that are not published any more', async () => {
+  it('reports files that the origin no longer publishes', async () => {
     const parts = await createMaintenance()
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
     await download(parts)
@@ -221,13 +221,13 @@ describe('refreshing a version', () => {
     expect(Object.keys((await held.find(widgetV1)).release?.platforms ?? {})).toEqual(['linux_amd64'])
   })
 
-  it('does not replace a signed release by an unsigned one', async () => {
-    const parts = await released({}, { key })
+  it('does not replace a signed release with an unsigned or badly signed one', async () => {
+    const parts = await createRepublished({}, { key })
     await parts.upstream.publish('1.0.0', { generation: 3 })
     expect(await failureOf(parts.refresh.refresh(request, { accept: true }))).toMatchObject({
       code: 'SIGNATURE_REQUIRED',
     })
-    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+    expect(await servedBy(parts, id)).toEqual({ advertised: parts.before, archived: { linux_amd64: parts.held } })
     const other = await createOriginKey({ createdAt: KEY_MADE_AT })
     await parts.upstream.publish('1.0.0', { generation: 3, key })
     parts.upstream.claim = (claim) => ({
@@ -242,16 +242,16 @@ describe('refreshing a version', () => {
     expect(await download(parts)).toBe(parts.held)
   })
 
-  it('does not replace a release while a platform does not answer, which may still exist', async () => {
-    const parts = await released()
+  it('does not replace a release while the metadata of one platform is unreachable', async () => {
+    const parts = await createRepublished()
     parts.upstream.platformFaults.set('darwin_arm64', outage())
     expect(await failureOf(parts.refresh.refresh(request, { accept: true }))).toMatchObject({
       code: 'UPSTREAM_UNREACHABLE',
     })
-    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+    expect(await servedBy(parts, id)).toEqual({ advertised: parts.before, archived: { linux_amd64: parts.held } })
   })
 
-  it('that was never installed needs no accept, and is reported as replaced', async () => {
+  it('replaces a republished version without accept if it was never installed', async () => {
     const parts = await createMaintenance()
     await parts.upstream.publish('1.0.0')
     await parts.releases.get(widgetV1, newCall())
@@ -259,8 +259,8 @@ describe('refreshing a version', () => {
     expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'replaced' })
   })
 
-  it('without its release record must be accepted too, and gets a new generation', async () => {
-    const parts = await released()
+  it('a version whose release record is lost still needs accept, and gets a new generation', async () => {
+    const parts = await createRepublished()
     await parts.records.delete(['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0', 'release'])
     const again = await createMaintenance(parts)
     expect(await failureOf(again.refresh.refresh(request, { accept: false }))).toMatchObject({
@@ -271,7 +271,7 @@ describe('refreshing a version', () => {
     expect(await download(again)).toBe(parts.after.linux_amd64)
   })
 
-  it('does not touch a provider of the same name at another host', async () => {
+  it('replacing a release leaves the metadata of another provider unchanged', async () => {
     const parts = await createMaintenance()
     await parts.upstream.publish('1.0.0')
     const other = { address: gadget, version: v1, platform: linux }
@@ -280,7 +280,7 @@ describe('refreshing a version', () => {
     const before = await servedBy(parts, other)
     await parts.upstream.publish('1.0.0', { generation: 2 })
     await parts.refresh.refresh(request, { accept: true })
-    expect((await servedBy(parts, other)).told).toEqual(before.told)
+    expect((await servedBy(parts, other)).advertised).toEqual(before.advertised)
   })
 })
 
@@ -290,15 +290,15 @@ describe('refreshing a module version', () => {
   const commit = 'abcdef1234'.repeat(4)
   const moved = '1'.repeat(40)
 
-  async function held(module: object = {}) {
+  async function cacheModule(module: object = {}) {
     const parts = await createMaintenance()
     Object.assign(parts.module.upstream, module)
     const { value } = await parts.module.modules.get(everything, net, newCall())
     return { ...parts, ...parts.module, value }
   }
 
-  it('that is unchanged says so', async () => {
-    const { refresh, value, modules } = await held()
+  it('reports an unchanged module version as unchanged', async () => {
+    const { refresh, value, modules } = await cacheModule()
     expect(await refresh.refresh(request, { accept: true })).toMatchObject({ outcome: 'unchanged', changes: [] })
     expect((await modules.get(everything, net, newCall())).value.digest).toBe(value.digest)
   })
@@ -310,8 +310,8 @@ describe('refreshing a module version', () => {
       { text: '# two\n', commit: moved, current: moved },
       { commit, current: commit, location: 'git::https://git.example.test/net.git//sub?ref=v1' },
     ],
-  ])('(%s) must be accepted, and names both digests', async (_, change, before) => {
-    const { refresh, value, modules, upstream, blobs } = await held(before)
+  ])('a changed module needs accept, and the error has both digests: %s', async (_, change, before) => {
+    const { refresh, value, modules, upstream, blobs } = await cacheModule(before)
     Object.assign(upstream, change)
     const failure = await failureOf(refresh.refresh(request, { accept: false }))
     expect(failure).toMatchObject({ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: value.digest }] } })
@@ -330,26 +330,26 @@ describe('refreshing a module version', () => {
     expect(await failureOf(old)).toMatchObject({ code: 'VERSION_NOT_FOUND' })
   })
 
-  it('of a branch needs no accept, and keeps the archives that clients know', async () => {
+  it('a module that follows a branch is replaced without accept, and keeps its old archive', async () => {
     const branch = {
       commit,
       current: commit,
       moving: true,
       location: 'git::https://git.example.test/net.git//sub?ref=main',
     }
-    const { refresh, value, upstream, blobs } = await held(branch)
+    const { refresh, value, upstream, blobs } = await cacheModule(branch)
     Object.assign(upstream, { text: '# two\n', commit: moved, current: moved })
     expect(await refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'replaced' })
     expect(await blobs.stat(value.digest)).toBeDefined()
   })
 
-  it('that is not cached is an error', async () => {
+  it('refreshing an uncached module version fails with ITEM_NOT_FOUND', async () => {
     const { refresh } = await createMaintenance()
     expect(await failureOf(refresh.refresh(request, { accept: true }))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
   })
 
-  it('is not undone by a running fetch of its lost archive', async () => {
-    const { refresh, value, modules, upstream, blobs } = await held()
+  it('a concurrent refetch of a lost archive does not undo a refresh', async () => {
+    const { refresh, value, modules, upstream, blobs } = await cacheModule()
     await blobs.delete(value.digest)
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise

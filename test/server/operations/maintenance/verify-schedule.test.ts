@@ -6,8 +6,8 @@ import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 const HOUR = 3_600_000
 const DAY = 24 * HOUR
 
-/** One process after the other over the same records; `turn` asks a process that starts now whether it is time. */
-function scheduled(records = new MemoryRecordStore()) {
+/** Each `run` simulates a short-lived process that starts at the given time, on the same records. */
+function createScheduleRunner(records = new MemoryRecordStore()) {
   const begun: number[] = []
   const run = async (nowMs: readonly number[]): Promise<void> => {
     const stop = new AbortController()
@@ -32,14 +32,14 @@ function scheduled(records = new MemoryRecordStore()) {
   return { begun, run, records }
 }
 
-it('does not begin at the first start, nor at frequent starts', async () => {
-  const { begun, run } = scheduled()
+it('starts no scheduled verification at first startup, or at restarts within the interval', async () => {
+  const { begun, run } = createScheduleRunner()
   for (const day of [0, 1, 2, 3]) await run([day * DAY])
   expect(begun).toEqual([])
 })
 
-it('does not begin right after a start, even if it is overdue', async () => {
-  const { begun, run, records } = scheduled()
+it('starts no scheduled verification right after startup, even if one is overdue', async () => {
+  const { begun, run, records } = createScheduleRunner()
   await run([0])
   expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-01T00:00:00.000Z' })
   await run([8 * DAY])
@@ -47,12 +47,12 @@ it('does not begin right after a start, even if it is overdue', async () => {
   expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-01T00:00:00.000Z' })
 })
 
-it('begins when it is time, once', async () => {
-  const { begun, records } = scheduled()
+it('starts exactly one verification when the interval has passed', async () => {
+  const { begun, records } = createScheduleRunner()
   await records.put(['verify-schedule'], { format: 1, lastAt: new Date(0).toISOString() })
   const stop = new AbortController()
   let calls = 0
-  // The first look is the start; ten minutes and a week are over at every one after it.
+  // The first call is at startup. At all later calls, the startup delay and the week have both passed.
   const now = (): number => (calls++ === 0 ? 7 * DAY : 7 * DAY + HOUR)
   const begin = async (): Promise<void> => void begun.push(now())
   const schedule = new VerifySchedule({ records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() })
@@ -65,16 +65,16 @@ it('begins when it is time, once', async () => {
   expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: new Date(7 * DAY + HOUR).toISOString() })
 })
 
-it('starts a new interval when the clock was set back', async () => {
-  const { begun, run, records } = scheduled()
+it('restarts the verification interval if the clock was set back', async () => {
+  const { begun, run, records } = createScheduleRunner()
   await records.put(['verify-schedule'], { format: 1, lastAt: new Date(900 * DAY).toISOString() })
   await run([DAY])
   expect(begun).toEqual([])
   expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-02T00:00:00.000Z' })
 })
 
-it('is not delayed when the clock is set back while it waits', async () => {
-  const { begun, records } = scheduled()
+it('does not delay a due verification if the clock is set back after startup', async () => {
+  const { begun, records } = createScheduleRunner()
   await records.put(['verify-schedule'], { format: 1, lastAt: new Date(0).toISOString() })
   const stop = new AbortController()
   // Set back by years after the start; then a day goes by.

@@ -21,25 +21,25 @@ const linux = parsePlatform('linux_amd64')
 const arm = parsePlatform('linux_arm64')
 const WIDGET = 'registry.example.test/acme/widget 1.0.0'
 const NET = 'registry.example.test/acme/net/aws 1.0.0'
-const everythingAtAll: VerifyRequest = { prefix: '', repair: true }
+const fullVerification: VerifyRequest = { prefix: '', repair: true }
 
 let dataDir: string
-let folder: DataDirectory
+let directory: DataDirectory
 beforeEach(async () => {
   dataDir = await mkdtemp(join(tmpdir(), 'test-verify-'))
-  folder = await openDataDirectory({ dataDir, log: recordingLog().log })
+  directory = await openDataDirectory({ dataDir, log: recordingLog().log })
 })
 afterEach(async () => {
-  await folder[Symbol.asyncDispose]()
+  await directory[Symbol.asyncDispose]()
   await rm(dataDir, { recursive: true, force: true })
 })
 
-/** Over the real folder: two packages of one version, and a module. */
-async function filled({ isSealed = false } = {}) {
+/** Caches two packages of one version, and a module, in the real data directory. */
+async function createFilledCache({ isSealed = false } = {}) {
   const damaged: string[] = []
   const onDamaged = (digest: string): void => void damaged.push(digest)
-  const checked = new CheckedBlobStore(folder.blobs, { recheckAfterMs: () => 1e12, now: Date.now, onDamaged })
-  const stores = { records: folder.records, blobs: checked }
+  const checked = new CheckedBlobStore(directory.blobs, { recheckAfterMs: () => 1e12, now: Date.now, onDamaged })
+  const stores = { records: directory.records, blobs: checked }
   const online = await createMaintenance(stores)
   await online.upstream.publish('1.0.0')
   const digests = []
@@ -49,7 +49,7 @@ async function filled({ isSealed = false } = {}) {
     await value[Symbol.asyncDispose]()
   }
   const { value: module } = await online.module.modules.get(everything, moduleId('net'), newCall())
-  await expect.poll(async () => (await folder.records.children(['hashes'])).length).toBe(2)
+  await expect.poll(async () => (await directory.records.children(['hashes'])).length).toBe(2)
   const maintenance = isSealed ? await createMaintenance(stores, { isSealed }) : online
   const { inventory, removal, records, blobs, log } = maintenance
   const observed: string[] = []
@@ -99,22 +99,22 @@ async function damage(digest: string): Promise<void> {
 
 const done = { outcome: 'done', reason: undefined }
 
-describe('verifying', () => {
-  it('hashes everything that is cached, evidence included, and reports nothing if all is intact', async () => {
-    const { run, observed, digests: _, ...maintenance } = { digests: 0, ...(await filled()) }
-    expect(await run(everythingAtAll)).toEqual({
+describe('the verify job', () => {
+  it('hashes all cached archives and verification files, and reports nothing if they are intact', async () => {
+    const { run, observed, digests: _, ...maintenance } = { digests: 0, ...(await createFilledCache()) }
+    expect(await run(fullVerification)).toEqual({
       ...{ [WIDGET]: done, [NET]: done, records: done, 'files that no record names': done },
     })
-    const stored = await Array.fromAsync(folder.blobs.list())
+    const stored = await Array.fromAsync(directory.blobs.list())
     expect(observed).toEqual([...stored.map(() => 'good'), 'ended 0 0'])
     expect(stored.map(({ digest }) => digest)).toContain(maintenance.first)
   })
 
   it('moves a damaged archive to the quarantine, and fetches it again', async () => {
-    const { run, first, damaged, upstream, observed } = await filled()
+    const { run, first, damaged, upstream, observed } = await createFilledCache()
     await damage(first)
     upstream.asked.length = 0
-    const result = await run(everythingAtAll)
+    const result = await run(fullVerification)
     expect(result[`${WIDGET} linux_amd64`]).toEqual({
       outcome: 'done',
       reason: expect.stringMatching(
@@ -124,36 +124,36 @@ describe('verifying', () => {
     expect(result[WIDGET]).toMatchObject({ outcome: 'done', reason: expect.stringContaining('fetched again') })
     expect([damaged, upstream.count('archive')]).toEqual([[first], 1])
     expect(await readdir(join(dataDir, 'quarantine'))).toEqual([first])
-    expect((await folder.blobs.read(first))?.length).toBeGreaterThan(6)
+    expect((await directory.blobs.read(first))?.length).toBeGreaterThan(6)
     expect(observed.filter((each) => each === 'damaged')).toHaveLength(1)
   })
 
-  it('a damaged module is fetched again too', async () => {
-    const { run, module, moduleParts } = await filled()
+  it('refetches a damaged module archive', async () => {
+    const { run, module, moduleParts } = await createFilledCache()
     await damage(module.digest)
-    expect((await run(everythingAtAll))[NET]).toMatchObject({
+    expect((await run(fullVerification))[NET]).toMatchObject({
       outcome: 'done',
       reason: expect.stringContaining('again'),
     })
     expect(moduleParts.upstream.opened).toBe(2)
-    expect(await folder.blobs.read(module.digest)).toBeDefined()
+    expect(await directory.blobs.read(module.digest)).toBeDefined()
   })
 
-  it('damaged evidence is fetched again', async () => {
-    const { run, cachedProviders } = await filled()
+  it('refetches a damaged SHA256SUMS file', async () => {
+    const { run, cachedProviders } = await createFilledCache()
     const { release } = await cachedProviders.find(widgetV1)
     const authentication = release?.platforms.linux_amd64?.authentication
     const sums = authentication?.rule === 'unsigned-checksums' ? authentication.sums : ''
     await damage(sums)
-    expect((await run(everythingAtAll))[WIDGET]).toEqual({
+    expect((await run(fullVerification))[WIDGET]).toEqual({
       outcome: 'done',
       reason: expect.stringContaining('a verification file (SHA256SUMS, signature or keys) was damaged'),
     })
-    expect((await folder.blobs.read(sums))?.toString()).toContain('widget_1.0.0_linux_amd64.zip')
+    expect((await directory.blobs.read(sums))?.toString()).toContain('widget_1.0.0_linux_amd64.zip')
   })
 
-  it('only items whose name begins with the prefix, which must exist', async () => {
-    const { run, first, second, observed } = await filled()
+  it('verifies only items that match the prefix, and rejects a prefix that matches nothing', async () => {
+    const { run, first, second, observed } = await createFilledCache()
     await damage(first)
     await damage(second)
     const result = await run({ prefix: `${WIDGET} linux_arm`, repair: true })
@@ -166,12 +166,12 @@ describe('verifying', () => {
     })
   })
 
-  it('a missing file: fetched again; its record is kept while the origin is down, and removed if the origin has other bytes', async () => {
-    const { run, first, upstream, inventory, observed } = await filled()
+  it('refetches a missing file, keeps its record in an outage, and removes it if the origin changed it', async () => {
+    const { run, first, upstream, inventory, observed } = await createFilledCache()
     const name = `${WIDGET} linux_amd64`
     await rm(pathOf(first))
     upstream.beforeArchive = () => Promise.reject(outage())
-    expect((await run(everythingAtAll))[name]).toMatchObject({
+    expect((await run(fullVerification))[name]).toMatchObject({
       outcome: 'failed',
       reason: expect.stringMatching(/is missing.*it cannot be fetched again: no route/),
     })
@@ -179,84 +179,84 @@ describe('verifying', () => {
     expect(observed.at(-1)).toBe('ended 0 1')
     expect(inventory.get(name)).toBeDefined()
     upstream.beforeArchive = () => undefined
-    expect((await run(everythingAtAll))[name]).toMatchObject({ outcome: 'done' })
+    expect((await run(fullVerification))[name]).toMatchObject({ outcome: 'done' })
     await rm(pathOf(first))
     await upstream.publish('1.0.0', { generation: 2 })
-    expect((await run(everythingAtAll))[name]).toMatchObject({
+    expect((await run(fullVerification))[name]).toMatchObject({
       outcome: 'failed',
       reason: expect.stringContaining('it was removed, because its origin does not have it anymore'),
     })
     expect(inventory.get(name)).toBeUndefined()
   })
 
-  it('without repair only moves damaged files to the quarantine', async () => {
-    const { run, first, upstream } = await filled()
+  it('only quarantines damaged files when repair is off', async () => {
+    const { run, first, upstream } = await createFilledCache()
     await damage(first)
-    await folder.blobs.put(Buffer.from('orphan'))
-    const { digest } = await folder.blobs.put(Buffer.from('orphan'))
+    await directory.blobs.put(Buffer.from('orphan'))
+    const { digest } = await directory.blobs.put(Buffer.from('orphan'))
     await utimes(pathOf(digest), 1_000, 1_000)
-    await folder.records.put(['hashes', digest], { format: 1, h1: [] })
+    await directory.records.put(['hashes', digest], { format: 1, h1: [] })
     upstream.asked.length = 0
     const result = await run({ prefix: '', repair: false })
     expect(result[`${WIDGET} linux_amd64`]).toMatchObject({ outcome: 'failed' })
     expect([upstream.asked, await readdir(join(dataDir, 'quarantine'))]).toEqual([[], [first]])
-    expect(await folder.blobs.stat(digest)).toBeDefined()
-    expect(await folder.records.get(['hashes', digest])).toBeDefined()
+    expect(await directory.blobs.stat(digest)).toBeDefined()
+    expect(await directory.records.get(['hashes', digest])).toBeDefined()
     expect(result['files that no record names']).toMatchObject({ reason: '1 files (6 bytes) had no record' })
   })
 
-  it('removes files without a record, unless they are young or in use', async () => {
-    const { run, holds } = await filled()
-    const [old, young, read, claimed] = await Promise.all(
-      ['old', 'young', 'read', 'claimed'].map(async (text) => (await folder.blobs.put(Buffer.from(text))).digest),
+  it('removes files without a record, unless they are recent or in use', async () => {
+    const { run, holds } = await createFilledCache()
+    const [old, recent, read, claimed] = await Promise.all(
+      ['old', 'young', 'read', 'claimed'].map(async (text) => (await directory.blobs.put(Buffer.from(text))).digest),
     )
-    if (!old || !young || !read || !claimed) throw new Error('not stored')
+    if (!old || !recent || !read || !claimed) throw new Error('not stored')
     for (const digest of [old, read, claimed]) await utimes(pathOf(digest), 1_000, 1_000)
     await using _reading = await holds.hold(read, 'reading')
     await using _claim = await holds.hold(claimed, 'recording')
-    const result = await run(everythingAtAll)
+    const result = await run(fullVerification)
     expect(result['files that no record names']).toEqual({
       ...{ outcome: 'done', reason: '1 files (3 bytes) had no record and were removed' },
     })
-    const left = await Promise.all([old, young, read, claimed].map((digest) => folder.blobs.stat(digest)))
+    const left = await Promise.all([old, recent, read, claimed].map((digest) => directory.blobs.stat(digest)))
     expect(left.map((stat) => stat !== undefined)).toEqual([false, true, true, true])
   })
 
   it('removes hashes of archives that are not cached', async () => {
-    const { run, first } = await filled()
+    const { run, first } = await createFilledCache()
     const gone = 'f'.repeat(64)
-    await folder.records.put(['hashes', gone], { format: 1, h1: [] })
-    await folder.records.put(['calls', gone], { format: 1, folders: null })
-    const result = await run(everythingAtAll)
+    await directory.records.put(['hashes', gone], { format: 1, h1: [] })
+    await directory.records.put(['calls', gone], { format: 1, folders: null })
+    const result = await run(fullVerification)
     expect(result.records).toMatchObject({ outcome: 'done', reason: expect.stringContaining('(and 1 more)') })
-    expect([await folder.records.children(['calls']), await folder.records.children(['hashes'])]).toEqual([
+    expect([await directory.records.children(['calls']), await directory.records.children(['hashes'])]).toEqual([
       [],
       expect.arrayContaining([first]),
     ])
-    expect(await folder.records.get(['hashes', gone])).toBeUndefined()
+    expect(await directory.records.get(['hashes', gone])).toBeUndefined()
   })
 
-  it('restores unreadable records without downloading their archives again', async () => {
-    const before = await filled()
+  it('reports an unreadable record without downloading its archive again', async () => {
+    const before = await createFilledCache()
     const version = ['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0']
-    await folder.records.put([...version, 'archives', 'linux_amd64'], { format: 9 })
-    await folder.records.put(['modules', widget.hostname, 'acme', 'net', 'aws', '1.0.0'], 'nonsense')
-    const { run, upstream, moduleParts } = await filled()
+    await directory.records.put([...version, 'archives', 'linux_amd64'], { format: 9 })
+    await directory.records.put(['modules', widget.hostname, 'acme', 'net', 'aws', '1.0.0'], 'nonsense')
+    const { run, upstream, moduleParts } = await createFilledCache()
     upstream.asked.length = 0
-    await folder.records.put([...version, 'archives', 'linux_arm64'], { format: 9 })
-    const maintenance = await createMaintenance({ records: folder.records, blobs: before.blobs, upstream })
+    await directory.records.put([...version, 'archives', 'linux_arm64'], { format: 9 })
+    const maintenance = await createMaintenance({ records: directory.records, blobs: before.blobs, upstream })
     expect((await maintenance.cachedProviders.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
-    const result = await run(everythingAtAll)
+    const result = await run(fullVerification)
     expect(result.records?.reason).toMatch(/linux_arm64 cannot be read/)
     expect(upstream.count('archive')).toBe(0)
     expect(moduleParts.upstream.opened).toBeLessThanOrEqual(1)
   })
 
-  it('sends no request in a sealed mirror, and keeps the record', async () => {
-    const { run, first, upstream, inventory } = await filled({ isSealed: true })
+  it('a sealed mirror reports a damaged archive, keeps its record, and contacts no origin', async () => {
+    const { run, first, upstream, inventory } = await createFilledCache({ isSealed: true })
     await damage(first)
     upstream.asked.length = 0
-    const result = await run(everythingAtAll)
+    const result = await run(fullVerification)
     expect(result[`${WIDGET} linux_amd64`]).toMatchObject({
       outcome: 'failed',
       reason: expect.stringContaining('sealed'),
@@ -265,8 +265,8 @@ describe('verifying', () => {
     expect(inventory.get(`${WIDGET} linux_amd64`)).toBeDefined()
   })
 
-  it('continues after a restart where it stopped, and can be cancelled', async () => {
-    const { verify, observed, jobs } = await filled()
+  it('skips items that were verified before a restart, and can be canceled', async () => {
+    const { verify, observed, jobs } = await createFilledCache()
     const settled = new Map([[WIDGET, { item: WIDGET, outcome: 'done' as const, bytes: 0 }]])
     const items: string[] = []
     await verify.run(
@@ -289,8 +289,8 @@ describe('verifying', () => {
     expect(jobs.get(id).state).toBe('cancelled')
   })
 
-  it('keeps to its rate, and delays nothing else', async () => {
-    const { run, archives, verify: _, checked: __, ...maintenance } = { checked: 0, ...(await filled()) }
+  it('limits the hashing rate without blocking clients', async () => {
+    const { run, archives, verify: _, checked: __, ...maintenance } = { checked: 0, ...(await createFilledCache()) }
     await maintenance.upstream.publish('2.0.0', {
       platforms: ['linux_amd64'],
       bytes: () => Buffer.alloc(8_000_000, 'x'),
@@ -307,7 +307,7 @@ describe('verifying', () => {
     delays.enable()
     const start = performance.now()
     const running = run({ prefix: 'registry.example.test/acme/widget 2', repair: true, rate: 8_000_000 })
-    // A client that opens the same archive meanwhile has it at once.
+    // A client that opens the same archive does not wait for the verification.
     let isOver = false
     const over = running.then(() => {
       isOver = true

@@ -46,7 +46,7 @@ async function listLines(mirror: TestMirror): Promise<string[]> {
 }
 
 test.each(['online', 'sealed'])(
-  '%s, the report of a hidden provider gets the response of one that does not exist',
+  'in %s mode, explaining a hidden provider gives the same response as a nonexistent one',
   async (mode) => {
     await using mirror = await start({ mode, policy: POLICY })
     const respond = async (name: string) => {
@@ -59,7 +59,7 @@ test.each(['online', 'sealed'])(
   },
 )
 
-test('a report names the kind of rule but none of its details, and queries the origin no more than the list did', async () => {
+test('a client explanation names the kind of policy rule without details, and queries no origin', async () => {
   const key = await createOriginKey()
   await origin.publish({ provider: 'acme/signed', version: '1.0.0', key })
   await origin.publish({ provider: 'acme/signed', version: '2.0.0' })
@@ -77,7 +77,7 @@ test('a report names the kind of rule but none of its details, and queries the o
   expect(await listLines(mirror)).toEqual([])
 })
 
-test('the list has only the versions that the policy allows, also after the policy has changed', async () => {
+test('the wanted list has only versions that the policy allows, even after the policy changes', async () => {
   await using mirror = await start({ mode: 'sealed', policy: POLICY })
   for (const version of ['1.1.0', '>= 3', '2.0.0-rc1', '~> 1.0', '2.0.0', '> 2, < 1'])
     await report(mirror, WIDGET, version)
@@ -93,7 +93,7 @@ test('the list has only the versions that the policy allows, also after the poli
   expect(await listLines(mirror)).toEqual([range])
 })
 
-test('what a sealed mirror rejected survives a restart, as precisely as clients named it', async () => {
+test('the wanted list survives a restart, with the most specific request for each item', async () => {
   await using mirror = await start({ mode: 'sealed', programs: {} })
   for (const name of ['widget', 'gadget']) await mirror.index(`acme/${name}`)
   await mirror.version('acme/widget', '1.0.0')
@@ -112,7 +112,7 @@ test('what a sealed mirror rejected survives a restart, as precisely as clients 
   })
 })
 
-test('nothing in a report becomes another line or word of the list', async () => {
+test('client input cannot inject lines or arguments into the wanted list', async () => {
   await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
   const long = Array.from({ length: 60 }, (_, index) => `!= 1.0.${index}`).join()
   for (const text of ['\nmodule a/b/c', ' --force', ' # x', ' a/b', '\r', '\u2028', `,${long}`]) {
@@ -131,7 +131,7 @@ test('nothing in a report becomes another line or word of the list', async () =>
   expect(await listLines(mirror)).toEqual([`${WIDGET} >= 1.0.0 linux_amd64`])
 })
 
-test('without history.callers, the list names no caller, and forgets those that it had', async () => {
+test('with history.callers off, the wanted list shows no callers and removes the stored ones', async () => {
   await using named = await start({ mode: 'sealed' })
   await named.index('acme/widget')
   expect(await listWanted(named)).toMatchObject([{ callers: ['127.0.0.1'] }])
@@ -145,14 +145,14 @@ test('without history.callers, the list names no caller, and forgets those that 
   expect(await listWanted(mirror)).toMatchObject([{ callers: [] }, { callers: [] }])
 })
 
-test('a typo stays until the list is cleared', async () => {
+test('a mistyped address stays on the wanted list until wanted --clear', async () => {
   await using mirror = await start({ mode: 'sealed' })
   await mirror.index('acme/widgett')
   expect(await operate(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
   expect(await listLines(mirror)).toEqual([])
 })
 
-test('the command and the console dismiss single entries', async () => {
+test('the command and the console can dismiss single wanted list entries', async () => {
   await using mirror = await start({ mode: 'sealed' })
   for (const directory of ['a', 'b', 'c'])
     await mirror.ask(`/v1/client/explain/${HOST}/acme/net/aws?version=>1&directory=${directory}`)
@@ -167,7 +167,7 @@ test('the command and the console dismiss single entries', async () => {
   expect(await listLines(mirror)).toEqual([c])
 })
 
-test('a directory that would spoil the list is left out of its line, and a tag may be called latest', async () => {
+test('a wanted list line omits an unsafe directory, and supports a tag named latest', async () => {
   await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
   const repository = `git::https://${HOST}/acme/net`
   for (const directory of ['a b', 'a\n', '../a', '/a', 'a?ref=b', 'a#b', 'a@1', '*', 'a'.repeat(500)])
@@ -175,7 +175,7 @@ test('a directory that would spoil the list is left out of its line, and a tag m
   expect(await listLines(mirror)).toEqual([`module ${repository} latest`])
 })
 
-test('clearing printed lines keeps the entries that arrived later', async () => {
+test('clearing specific lines of the wanted list keeps entries that were added later', async () => {
   await using mirror = await start({ mode: 'sealed' })
   await mirror.index('acme/widget')
   await report(mirror, WIDGET, '1.0.0')
@@ -187,7 +187,7 @@ test('clearing printed lines keeps the entries that arrived later', async () => 
   expect(await listLines(mirror)).toEqual([])
 })
 
-test('a sealed mirror names a module that it has in another letter case', async () => {
+test('a sealed mirror suggests a cached module that differs only in letter case', async () => {
   publishFiles(origin, 'Acme/net/aws', '1.0.0', { 'main.tf': '# net' })
   await using online = await start({})
   await operate(online, 'warm', `${HOST}/Acme/net/aws`)
@@ -198,17 +198,17 @@ test('a sealed mirror names a module that it has in another letter case', async 
   expect(await explain('2.0.0')).not.toContain('Acme')
 })
 
-test('if all versions are too new, the explanation names the one that is needed', async () => {
+test('if all versions are too new, the explanation names the required version', async () => {
   await using mirror = await start({ policy: { minimumAge: '3d' } })
   expect((await report(mirror, WIDGET, '1.1.0')).json().error).toContain('widget 1.1.0 is too new')
 })
 
-test('a range that starts at a pre-release is told to name it exactly', async () => {
+test('explains that a pre-release must be required exactly, not by a range', async () => {
   await using mirror = await start({})
   expect((await report(mirror, WIDGET, '>= 2.0.0-rc1')).json().error).toContain('must be required exactly')
 })
 
-test('an invalid entry in the stored list does not hide the others', async () => {
+test('an invalid entry in the stored wanted list does not hide the other entries', async () => {
   await using mirror = await start({ mode: 'sealed' })
   for (const version of ['9.0.0', '8.0.0']) await report(mirror, WIDGET, version)
   await mirror.stop()
@@ -218,7 +218,7 @@ test('an invalid entry in the stored list does not hide the others', async () =>
   expect(await listLines(mirror)).toEqual([`${WIDGET} 8.0.0 linux_amd64`])
 })
 
-test('a repository that the mirror or a policy does not allow is not listed', async () => {
+test('the wanted list omits repositories that the mirror or a policy does not allow', async () => {
   const policy = { git: { exclude: [`${HOST}/acme/denied`] } }
   await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } }, policy })
   for (const path of ['acme/denied', 'other/net', 'acme/net'])

@@ -7,6 +7,6 @@ test.each([
   ['gitlab.com/acme/net/aws//sub', { hostname: 'gitlab.com', targetSystem: 'aws' }],
   ['git::gitlab.com/acme/net/aws', { host: 'gitlab.com', path: 'acme/net' }],
   ['github.com/acme/net/aws', { host: 'github.com', path: 'acme/net' }],
-])('without a version, %s leads to %j', (source, address) => {
+])('the module source %s without a version resolves to %j', (source, address) => {
   expect(findTarget({ source, version: undefined }, DEFAULT_REGISTRIES.terraform)).toMatchObject({ address })
 })

@@ -14,23 +14,23 @@ import { describeVectors, readJsonVector, readVector, VECTORS_ROOT } from '../..
 import { failureOf } from '../../mirror/parts-fixture.ts'
 import { createWarm, planned, request } from './warm-fixture.ts'
 
-/*
- * Lock files of the real world, with what Terraform 1.11.4 says of each: what it loads is planned as it is, what it
- * refuses is refused with line and reason.
+/**
+ * Real-world lock files, each with its result in Terraform 1.11.4. A file that Terraform loads must be planned exactly.
+ * A file that it rejects must be rejected with a line and reason.
  */
 
-interface Verdict {
+interface ReferenceResult {
   readonly file: string
   readonly rc: number
 }
 
 /** The body of a skipped suite runs too. */
-function readVerdicts(): Verdict[] {
+function readReferenceResults(): ReferenceResult[] {
   if (!existsSync(VECTORS_ROOT)) return []
-  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: Verdict[] }).results
+  return (readJsonVector('lockfiles/REFERENCE-VERDICTS.json') as { results: ReferenceResult[] }).results
 }
 
-/** Lock files as Terraform writes them, by lines alone: another way to read them, for good files only. */
+/** An independent line-based parser, which works only for valid lock files as Terraform formats them. */
 function readByLines(text: string): { name: string; version: string; hashes: string[] }[] {
   const providers: { name: string; version: string; hashes: string[] }[] = []
   let inModule = false
@@ -49,47 +49,56 @@ function readByLines(text: string): { name: string; version: string; hashes: str
 const ORIGIN = parseHostname('registry.terraform.io')
 const NO_DIGEST = assertSha256('0'.repeat(64))
 const everything = { id: 'test', allowsOrigin: () => true }
-const verdicts = readVerdicts()
+const referenceResults = readReferenceResults()
 
 describeVectors('real lock files', () => {
-  it.each(verdicts.filter(({ rc }) => rc === 0))('$file plans exactly its providers and versions', async ({ file }) => {
-    const text = readVector(`lockfiles/${file}`)
-    const { outcomes } = await planned(createWarm({ view: everything }), {
-      lockFiles: [text],
-      platforms: ['linux_amd64'],
-    })
-    const names = readByLines(text).map(({ name, version }) => `${name} ${version} linux_amd64`)
-    expect(Object.keys(outcomes).sort()).toEqual(names.sort())
-  })
+  it.each(referenceResults.filter(({ rc }) => rc === 0))(
+    'a dry run of $file plans exactly its providers and versions',
+    async ({ file }) => {
+      const text = readVector(`lockfiles/${file}`)
+      const { outcomes } = await planned(createWarm({ view: everything }), {
+        lockFiles: [text],
+        platforms: ['linux_amd64'],
+      })
+      const names = readByLines(text).map(({ name, version }) => `${name} ${version} linux_amd64`)
+      expect(Object.keys(outcomes).sort()).toEqual(names.sort())
+    },
+  )
 
-  it.each(verdicts.filter(({ rc }) => rc === 0))('$file accepts exactly its hashes', async ({ file }) => {
-    const text = readVector(`lockfiles/${file}`)
-    const { locked } = await parseWarmRequest(request({ lockFiles: [text] }), ORIGIN, AbortSignal.timeout(20_000))
-    const byLines = readByLines(text)
-    expect(locked.map(({ address }) => formatProviderAddress(address))).toEqual(byLines.map(({ name }) => name))
-    for (const [n, { hashes }] of locked.entries()) {
-      const expected = [...new Set(byLines[n]?.hashes)]
-      expect([...hashes].sort()).toEqual(expected.sort())
-      for (const hash of expected) {
-        if (parsePackageHash(hash) === undefined) continue
-        const digest = parseSha256(hash.replace(/^zh:/, '')) ?? NO_DIGEST
-        const all = async () => [`zh:${digest}`, hash] as PackageHash[]
-        expect(await findRejection([{ hashes }], digest, all)).toBeUndefined()
+  it.each(referenceResults.filter(({ rc }) => rc === 0))(
+    'the lock file $file accepts exactly the hashes that it lists',
+    async ({ file }) => {
+      const text = readVector(`lockfiles/${file}`)
+      const { locked } = await parseWarmRequest(request({ lockFiles: [text] }), ORIGIN, AbortSignal.timeout(20_000))
+      const byLines = readByLines(text)
+      expect(locked.map(({ address }) => formatProviderAddress(address))).toEqual(byLines.map(({ name }) => name))
+      for (const [n, { hashes }] of locked.entries()) {
+        const expected = [...new Set(byLines[n]?.hashes)]
+        expect([...hashes].sort()).toEqual(expected.sort())
+        for (const hash of expected) {
+          if (parsePackageHash(hash) === undefined) continue
+          const digest = parseSha256(hash.replace(/^zh:/, '')) ?? NO_DIGEST
+          const all = async () => [`zh:${digest}`, hash] as PackageHash[]
+          expect(await findRejection([{ hashes }], digest, all)).toBeUndefined()
+        }
+        const known = expected.filter((hash) => /^(zh|h1):/.test(hash))
+        const other = await findRejection([{ hashes }], NO_DIGEST, async () => [`zh:${NO_DIGEST}` as PackageHash])
+        // Clients ignore unknown hash schemes, and accept any archive if no hash remains.
+        if (known.length === 0) expect(other).toBeUndefined()
+        else expect(other && describeRejection(other)).toContain(known[0])
       }
-      const known = expected.filter((hash) => /^(zh|h1):/.test(hash))
-      const other = await findRejection([{ hashes }], NO_DIGEST, async () => [`zh:${NO_DIGEST}` as PackageHash])
-      // Clients pass over schemes that they do not know, and take everything where no hash is left.
-      if (known.length === 0) expect(other).toBeUndefined()
-      else expect(other && describeRejection(other)).toContain(known[0])
-    }
-  })
+    },
+  )
 
-  it.each(verdicts.filter(({ rc }) => rc !== 0))('$file is refused with line and reason', async ({ file }) => {
-    const { warm } = createWarm({ view: everything })
-    const plan = warm.plan(request({ lockFiles: [readVector(`lockfiles/${file}`)] }), AbortSignal.timeout(20_000))
-    expect(await failureOf(plan)).toMatchObject({
-      code: 'CONFIGURATION_FILE_INVALID',
-      fields: { file: '.terraform.lock.hcl', line: expect.any(Number), reason: expect.stringMatching(/.{10}/) },
-    })
-  })
+  it.each(referenceResults.filter(({ rc }) => rc !== 0))(
+    'rejects the invalid lock file $file with a line and reason',
+    async ({ file }) => {
+      const { warm } = createWarm({ view: everything })
+      const plan = warm.plan(request({ lockFiles: [readVector(`lockfiles/${file}`)] }), AbortSignal.timeout(20_000))
+      expect(await failureOf(plan)).toMatchObject({
+        code: 'CONFIGURATION_FILE_INVALID',
+        fields: { file: '.terraform.lock.hcl', line: expect.any(Number), reason: expect.stringMatching(/.{10}/) },
+      })
+    },
+  )
 })

@@ -17,16 +17,19 @@ test.each([
   ['providers', '~>', 'acme/widget', 2],
   ['modules', '=', 'acme/net/aws', 1],
   ['modules', '~>', 'acme/net/aws', 2],
-] as const)('%s of one address with %s share their version list', async (kind, operator, source, lists) => {
-  const parts = await withVersions()
-  await planned(parts, { [kind]: [{ source, version: 'latest' }] })
-  const list = vi.spyOn(parts[kind], 'listVersions')
-  const { plan } = await planned(parts, {
-    [kind]: VERSIONS.map((each) => ({ source, version: `${operator} ${each}` })),
-  })
-  expect(plan.items.map(({ item }) => item.split(' ')[1]).sort()).toEqual(VERSIONS.toSorted())
-  expect(list).toHaveBeenCalledTimes(lists)
-})
+] as const)(
+  'warming many %s of one address with %s constraints reuses the version list',
+  async (kind, operator, source, lists) => {
+    const parts = await withVersions()
+    await planned(parts, { [kind]: [{ source, version: 'latest' }] })
+    const list = vi.spyOn(parts[kind], 'listVersions')
+    const { plan } = await planned(parts, {
+      [kind]: VERSIONS.map((each) => ({ source, version: `${operator} ${each}` })),
+    })
+    expect(plan.items.map(({ item }) => item.split(' ')[1]).sort()).toEqual(VERSIONS.toSorted())
+    expect(list).toHaveBeenCalledTimes(lists)
+  },
+)
 
 /** A clock that only work advances. It starts ahead of the real one, and never goes back. */
 let busyMs = 1e9
@@ -34,22 +37,22 @@ let busyMs = 1e9
 test.each([
   ['a job', warmed],
   ['a dry run', planned],
-])('%s lets requests in, although it finds everything in memory', async (_, run) => {
+])('%s yields to the event loop even if all its data is in memory', async (_, run) => {
   const parts = await withVersions()
   const request = { providers: VERSIONS.map((version) => ({ source: 'acme/widget', version })), platforms: ['*'] }
   await warmed(parts, request)
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => busyMs)
   onTestFinished(() => clock.mockRestore())
   const listPackages = parts.providers.listPackages.bind(parts.providers)
-  const inOneTurn: number[] = []
+  const callsInTick: number[] = []
   let count = 0
   vi.spyOn(parts.providers, 'listPackages').mockImplementation((...args) => {
     busyMs += 50
-    inOneTurn.push(++count)
+    callsInTick.push(++count)
     setImmediate(() => (count = 0))
     return listPackages(...args)
   })
   await run(parts, request)
-  expect(inOneTurn).toHaveLength(VERSIONS.length)
-  expect(Math.max(...inOneTurn)).toBeLessThan(10)
+  expect(callsInTick).toHaveLength(VERSIONS.length)
+  expect(Math.max(...callsInTick)).toBeLessThan(10)
 })

@@ -13,16 +13,14 @@ import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts
 import { request } from './warm-fixture.ts'
 import { openWarmHost } from './warm-host.ts'
 
-/*
- * Jobs that warm, over real folders and a real origin: killed, cancelled, and taken up again.
- */
+/** Kills, cancels and resumes warm jobs, with real directories and a real origin. */
 
 const CHILD = fileURLToPath(new URL('warm-child.ts', import.meta.url))
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 const VERSIONS = Array.from({ length: 50 }, (_, n) => `1.0.${n}`)
 
 let origin: TestOrigin
-let folder: string
+let directory: string
 
 beforeAll(async () => {
   origin = await startOrigin()
@@ -31,18 +29,18 @@ beforeAll(async () => {
 afterAll(() => origin[Symbol.asyncDispose]())
 beforeEach(async () => {
   origin.reset()
-  folder = await prepareFolder({ origin })
+  directory = await prepareFolder({ origin })
 })
-afterEach(() => rm(folder, { recursive: true, force: true }))
+afterEach(() => rm(directory, { recursive: true, force: true }))
 
 const everything = request({
   providers: VERSIONS.map((version) => ({ source: 'registry.example.test/acme/widget', version })),
   platforms: PLATFORMS,
 })
 
-/** Runs the child until so many items are decided, and kills it then; until it ends without `killAt`. */
+/** Runs the child process, and kills it once `killAt` items have an outcome. By default, it runs to its end. */
 async function runChild(args: readonly string[], killAt = Number.POSITIVE_INFINITY): Promise<string[]> {
-  const child = spawn(process.execPath, [CHILD, folder, ...args], {
+  const child = spawn(process.execPath, [CHILD, directory, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
     env: PROCESS_ENV,
   })
@@ -57,33 +55,33 @@ async function runChild(args: readonly string[], killAt = Number.POSITIVE_INFINI
   return lines
 }
 
-/** The items that the journal of the one job holds. */
-async function journalled(): Promise<JobItem[]> {
-  const journals = join(folder, 'data', 'state', 'journals')
+/** The items in the journal of the only job. */
+async function readJournalItems(): Promise<JobItem[]> {
+  const journals = join(directory, 'data', 'state', 'journals')
   const [name = ''] = (await readdir(journals)).filter((each) => each.startsWith('jobs-'))
   const lines = (await readFile(join(journals, name), 'utf8')).split('\n').filter((line) => line.includes('"item"'))
   return lines.map((line) => JSON.parse(line).item)
 }
 
-/** How often the origin was asked for the archive of an item. */
+/** How often an item's archive was requested from the origin. */
 function fetches({ item }: JobItem): number {
   return origin.count(`archive ${item.replace('registry.example.test/', '')}`)
 }
 
-test('a job of 200 items survives kill -9 twice: each item is decided once, and none of those is fetched again', async () => {
+test('a job of 200 items survives two SIGKILLs without refetching any finished item', async () => {
   const decided: { item: JobItem; fetched: number }[][] = []
   await runChild([JSON.stringify(everything)], 20)
-  decided.push((await journalled()).map((item) => ({ item, fetched: fetches(item) })))
+  decided.push((await readJournalItems()).map((item) => ({ item, fetched: fetches(item) })))
   await runChild([], 70)
-  decided.push((await journalled()).map((item) => ({ item, fetched: fetches(item) })))
+  decided.push((await readJournalItems()).map((item) => ({ item, fetched: fetches(item) })))
   const last = await runChild([])
   expect(last.at(-1)).toBe('ended done')
 
-  const items = await journalled()
+  const items = await readJournalItems()
   expect(items).toHaveLength(200)
   expect(new Set(items.map(({ item }) => item)).size).toBe(200)
   expect(items.filter(({ outcome }) => outcome !== 'done' && outcome !== 'held')).toEqual([])
-  // Killed in the midst, both times.
+  // Both kills happened in the middle of the job.
   expect(decided.map((each) => each.length > 0 && each.length < 200)).toEqual([true, true])
   for (const before of decided) {
     for (const { item, fetched } of before) {
@@ -91,49 +89,52 @@ test('a job of 200 items survives kill -9 twice: each item is decided once, and 
       expect([item.item, fetches(item)]).toEqual([item.item, fetched])
     }
   }
-  // At most the few that were under way were begun twice.
+  // Only the downloads that were in progress may have started twice.
   expect(origin.count('archive')).toBeLessThanOrEqual(200 + 2 * 4)
 }, 240_000)
 
-describe('a job that is cancelled', () => {
-  /** Everything that is not in its place yet. */
+describe('a canceled warm job', () => {
+  /** Lists all temporary files. */
   const temporary = async (): Promise<string[]> => [
-    ...(await readdir(join(folder, 'data', 'tmp'))),
-    ...(await readdir(join(folder, 'data', 'state', 'tmp'))),
+    ...(await readdir(join(directory, 'data', 'tmp'))),
+    ...(await readdir(join(directory, 'data', 'state', 'tmp'))),
   ]
 
   test.each([
     ['archives that trickle', { kind: 'archive' }, { trickle: 100 }],
     ['archives that hang', { kind: 'archive' }, { hang: true }],
     ['checksums that hang', { kind: 'sums' }, { hang: true }],
-    ['documents that hang', { kind: 'download' }, { hang: true }],
-    ['a list that hangs', { kind: 'versions' }, { hang: true }],
-    ['a discovery that hangs', { kind: 'discovery' }, { hang: true }],
-  ] as const)('leaves no request, no temporary file and no further item: %s', async (_, matcher, behaviour) => {
-    await using host = await openWarmHost(folder, silentLog())
-    using fault = origin.fault(matcher, behaviour)
-    const { id } = await host.jobs.start(host.warm.kind, everything)
-    await origin.until(() => fault.struck > 0)
-    const job = await host.jobs.cancel(id)
-    expect(job.state).toBe('cancelled')
-    // Sooner than the deadline of what hangs would have ended it.
-    await origin.until(() => origin.inFlight === 0, 6_000)
-    expect(await temporary()).toEqual([])
-    const asked = origin.requests.length
-    await setTimeout(200)
-    expect(origin.requests.length).toBe(asked)
-  })
+    ['download metadata that hangs', { kind: 'download' }, { hang: true }],
+    ['a version list that hangs', { kind: 'versions' }, { hang: true }],
+    ['service discovery that hangs', { kind: 'discovery' }, { hang: true }],
+  ] as const)(
+    'canceling a job leaves no open request or temporary file, and starts nothing new: %s',
+    async (_, matcher, behavior) => {
+      await using host = await openWarmHost(directory, silentLog())
+      using fault = origin.fault(matcher, behavior)
+      const { id } = await host.jobs.start(host.warm.kind, everything)
+      await origin.until(() => fault.struck > 0)
+      const job = await host.jobs.cancel(id)
+      expect(job.state).toBe('cancelled')
+      // This is shorter than the timeout of the hanging request.
+      await origin.until(() => origin.inFlight === 0, 6_000)
+      expect(await temporary()).toEqual([])
+      const requestCount = origin.requests.length
+      await setTimeout(200)
+      expect(origin.requests.length).toBe(requestCount)
+    },
+  )
 
-  test('stays cancelled after a restart, and a new job fetches the rest', async () => {
+  test('a job stays canceled after a restart, and a new job fetches its items', async () => {
     const few = { ...everything, providers: everything.providers.slice(0, 2) }
     {
-      await using host = await openWarmHost(folder, silentLog())
+      await using host = await openWarmHost(directory, silentLog())
       using fault = origin.fault({ kind: 'archive' }, { hang: true })
       const { id } = await host.jobs.start(host.warm.kind, few)
       await origin.until(() => fault.struck > 0)
       await host.jobs.cancel(id)
     }
-    await using host = await openWarmHost(folder, silentLog())
+    await using host = await openWarmHost(directory, silentLog())
     expect(host.jobs.list({ limit: 5 }).items).toMatchObject([{ state: 'cancelled' }])
     const { id } = await host.jobs.start(host.warm.kind, few)
     for await (const _ of host.jobs.events(id, AbortSignal.timeout(20_000)));

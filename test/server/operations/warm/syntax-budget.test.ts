@@ -18,7 +18,7 @@ function start(budget: SyntaxBudget, wanted = LARGE) {
   return { state, end, done }
 }
 
-it('a large request waits until another one has ended or has turned out small, and a small one does not wait', async () => {
+it('a large warm request waits until another ends or shrinks, but a small one does not wait', async () => {
   const budget = new SyntaxBudget()
   const all = [start(budget), start(budget), start(budget), start(budget, request({}))]
   const listStarted = () => setImmediate().then(() => all.map(({ state }) => state.onParsed !== undefined))
@@ -30,7 +30,7 @@ it('a large request waits until another one has ended or has turned out small, a
   for (const { end } of all) end()
 })
 
-it('the modules that a small request opens count too', async () => {
+it('modules opened by a small warm request count against the memory budget', async () => {
   const budget = new SyntaxBudget()
   const open = () =>
     budget.run(request({}), signal, async () => {

@@ -1,13 +1,13 @@
 /**
- * A process that warms: `warm-child.ts FOLDER [REQUEST]`. It starts a job with the request (JSON), or goes on with the
- * one that is there; prints `job ID`, then `decided N` whenever that has changed, and `ended STATE`.
+ * Usage: `warm-child.ts DIRECTORY [REQUEST]`. Starts a warm job with the JSON request, or resumes the existing job.
+ * Prints `job ID`, then `decided N` as items finish, and finally `ended STATE`.
  */
 import { silentLog } from '../../../../src/base/log.ts'
 import { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import { openWarmHost } from './warm-host.ts'
 
-const [folder = '', request] = process.argv.slice(2)
-const host = await openWarmHost(folder, silentLog())
+const [directory = '', request] = process.argv.slice(2)
+const host = await openWarmHost(directory, silentLog())
 const started = request && (await host.jobs.start(host.warm.kind, WarmRequest.parse(JSON.parse(request))))
 const { id } = started || host.jobs.list({ limit: 1 }).items[0] || { id: 'none' }
 process.stdout.write(`job ${id}\n`)

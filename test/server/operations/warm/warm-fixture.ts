@@ -34,11 +34,11 @@ import { ended } from '../jobs/jobs-fixture.ts'
 
 const HOST = 'registry.example.test'
 
-/** Many providers without a network. */
+/** An upstream for any number of providers. */
 export class ManyProviders implements ProviderUpstream {
   readonly #providers = new Map<string, ScriptedUpstream>()
 
-  /** `acme/widget` at the usual host, or a whole address. */
+  /** `provider` is a full address, or `acme/widget` for the default test host. */
   async publish(provider: string, version: string, publication: Publication = {}): Promise<ScriptedUpstream> {
     const name = provider.split('/').length === 2 ? `${HOST}/${provider}` : provider
     const upstream = this.#providers.get(name) ?? new ScriptedUpstream()
@@ -48,7 +48,7 @@ export class ManyProviders implements ProviderUpstream {
     return upstream
   }
 
-  /** Everything that was asked, of every provider. */
+  /** The requests for all providers. */
   get asked(): string[] {
     return [...this.#providers.values()].flatMap(({ asked }) => asked)
   }
@@ -82,12 +82,12 @@ export class ManyProviders implements ProviderUpstream {
   }
 }
 
-/** Many modules without a network: files by path, for each version. */
+/** An upstream for any number of modules. Each version is a set of files by path. */
 export class ManyModules implements ModuleUpstream {
   readonly asked: string[] = []
   readonly #modules = new Map<string, Map<string, Record<string, string>>>()
 
-  /** `acme/net/aws` at the usual host. */
+  /** `module` is an address without the host, such as `acme/net/aws`. */
   publish(module: string, version: string, files: Record<string, string>): void {
     const name = `${HOST}/${module}`
     const versions = this.#modules.get(name) ?? new Map()
@@ -139,18 +139,17 @@ function moduleFile(text: string) {
   return { size: bytes.length, executable: false, read }
 }
 
-/** What a test wants otherwise than usual. */
 export interface WarmOptions extends Pick<PartsOptions, 'hasher' | 'records' | 'blobs'> {
   readonly sealed?: boolean
   readonly planLimitMs?: number
   readonly view?: View
   readonly isOwnHost?: (host: string) => boolean
-  /** What was evicted since it came. */
+  /** Simulates the eviction of an item after it was fetched. */
   readonly isGone?: (name: string) => boolean
   readonly store?: MemoryStateStore
 }
 
-/** Warming over memory, with providers and modules to publish. */
+/** Builds an in-memory warmer, with upstreams to which tests publish providers and modules. */
 export function createWarm(options: WarmOptions = {}) {
   const providersUpstream = new ManyProviders()
   const modulesUpstream = new ManyModules()
@@ -213,7 +212,7 @@ export function createWarm(options: WarmOptions = {}) {
 
 export type WarmParts = ReturnType<typeof createWarm>
 
-/** A request, as the admin API hands it over, with the defaults filled in. */
+/** Fills in the defaults, as the admin API does. */
 export function request(parts: Partial<WarmRequest>): WarmRequest {
   return {
     ...{ providers: [], modules: [], lockFiles: [], configuration: {}, platforms: [], followModules: true },
@@ -221,7 +220,7 @@ export function request(parts: Partial<WarmRequest>): WarmRequest {
   }
 }
 
-/** What became of each item of a job with this request. */
+/** Runs a job to its end, and returns the outcome of each item. */
 export async function warmed(
   { jobs, warm }: WarmParts,
   parts: Partial<WarmRequest>,

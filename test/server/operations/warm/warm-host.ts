@@ -5,15 +5,15 @@ import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
 import { Warm } from '../../../../src/server/operations/warm/warm.ts'
 import { assembleMirror } from '../../../../src/server/startup/assemble-mirror.ts'
 
-/** The use cases of a mirror over real folders and a real origin, without a listener. Disposing ends them in good order. */
+/** A mirror's use cases with real directories and a real origin, but no listener. Disposing stops them cleanly. */
 export interface WarmHost extends AsyncDisposable {
   readonly jobs: Jobs
   readonly warm: Warm
 }
 
-/** Opens the use cases that the configuration in `folder/config.yaml` describes; jobs of before are taken up. */
-export async function openWarmHost(folder: string, log: Log): Promise<WarmHost> {
-  const config = await loadConfig({ file: join(folder, 'config.yaml'), set: [], cwd: folder, env: {} })
+/** Opens the use cases that `directory/config.yaml` configures, and resumes unfinished jobs. */
+export async function openWarmHost(directory: string, log: Log): Promise<WarmHost> {
+  const config = await loadConfig({ file: join(directory, 'config.yaml'), set: [], cwd: directory, env: {} })
   await using opened = new AsyncDisposableStack()
   const mirror = opened.use(await assembleMirror({ config, version: 'test', log }))
   const warm = new Warm({ ...mirror, defaultOrigin: config.defaultOrigin })

@@ -9,7 +9,7 @@ import { createWarm, planned, request, type WarmParts, warmed } from './warm-fix
 const HOST = 'registry.example.test'
 const linux = 'linux_amd64'
 
-/** Item names are long: those of the usual host without it. */
+/** Removes the default host from the item names. */
 function short(outcomes: Record<string, string>): Record<string, string> {
   return Object.fromEntries(Object.entries(outcomes).map(([item, outcome]) => [item.replace(`${HOST}/`, ''), outcome]))
 }
@@ -39,29 +39,32 @@ function calls(modules: Record<string, string | undefined>): string {
     .join('')
 }
 
-describe('providers', () => {
+describe('warming providers', () => {
   it.each([
     ['latest', '2.1.0'],
     ['~> 1.0', '1.5.0'],
     ['>= 1.0, != 1.5.0, < 2', '1.2.0'],
     ['1.2.0', '1.2.0'],
     ['3.0.0-rc.1', '3.0.0-rc.1'],
-  ])('%s is the version that Terraform would choose: %s', async (version, chosen) => {
+  ])('resolves %s to the version that Terraform would choose, %s', async (version, chosen) => {
     const parts = await withWidgets('1.2.0', '1.5.0', '2.1.0', '3.0.0-rc.1')
     const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
     expect(short(outcomes)).toEqual({ [`acme/widget ${chosen} ${linux}`]: 'done' })
   })
 
-  it.each(['~> 1.0', '1.1.0'])('%s finds a release that a fresh version list does not have yet', async (version) => {
-    const parts = await withWidgets('1.0.0')
-    await warmed(parts, { providers: [{ source: 'acme/widget', version: 'latest' }] })
-    await parts.providersUpstream.publish('acme/widget', '1.1.0')
-    parts.clock.advance(1)
-    const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
-    expect(short(outcomes)).toEqual({ [`acme/widget 1.1.0 ${linux}`]: 'done' })
-  })
+  it.each(['~> 1.0', '1.1.0'])(
+    'warming %s finds a new release even while the cached version list is fresh',
+    async (version) => {
+      const parts = await withWidgets('1.0.0')
+      await warmed(parts, { providers: [{ source: 'acme/widget', version: 'latest' }] })
+      await parts.providersUpstream.publish('acme/widget', '1.1.0')
+      parts.clock.advance(1)
+      const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
+      expect(short(outcomes)).toEqual({ [`acme/widget 1.1.0 ${linux}`]: 'done' })
+    },
+  )
 
-  it('are fetched for the platforms of the item, else of the request; * means all published ones', async () => {
+  it('per-provider platforms override those of the request, and * means all published platforms', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
     const { outcomes } = await warmed(parts, {
       providers: [
@@ -78,7 +81,7 @@ describe('providers', () => {
     })
   })
 
-  it('are fetched once, even if several items name them, and are cached the next time', async () => {
+  it('fetches a package once even if several entries name it, and finds it cached the next time', async () => {
     const parts = await withWidgets('1.0.0')
     const wanted = { source: 'acme/widget', version: 'latest' }
     const providers = [wanted, wanted, { ...wanted, version: '1.0.0' }, { ...wanted, version: '~> 1.0' }]
@@ -91,7 +94,7 @@ describe('providers', () => {
     expect(parts.providersUpstream.archivesAsked).toBe(1)
   })
 
-  it('fail if they are evicted before the job ends, with the limit in the reason, also after a restart', async () => {
+  it('fails a package that is evicted before the job ends, and names the size limit', async () => {
     const first = `${HOST}/acme/widget 1.0.0 ${linux}`
     const parts = createWarm({ isGone: (name) => name === first })
     for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
@@ -109,7 +112,7 @@ describe('providers', () => {
     ])
   })
 
-  it('that do not exist are reported as not published, with the newest version that exists', async () => {
+  it('reports a missing provider, version or platform as notPublished, and names the newest version', async () => {
     const parts = await withWidgets('1.0.0')
     const { items } = await warmed(parts, {
       providers: [
@@ -134,7 +137,7 @@ describe('providers', () => {
     ])
   })
 
-  it('that are unreachable fail with the reason, and the others are fetched', async () => {
+  it('fails an unreachable provider with its reason, and still fetches the others', async () => {
     const parts = await withWidgets('1.0.0')
     const broken = await parts.providersUpstream.publish('acme/broken', '1.0.0')
     broken.beforeArchive = () => Promise.reject(outage())
@@ -149,7 +152,7 @@ describe('providers', () => {
     expect(items[0]).toMatchObject({ code: 'UPSTREAM_UNREACHABLE', reason: 'no route' })
   })
 
-  it('whose range was resolved from an old list are not covered, unlike an exact version', async () => {
+  it('reports a range resolved from a stale version list as not covered, but not an exact version', async () => {
     const parts = createWarm()
     const upstream = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const providers = ['~> 1.0', '1.0.0'].map((version) => ({ source: 'acme/widget', version }))
@@ -160,7 +163,7 @@ describe('providers', () => {
     expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringMatching(/~> 1\.0: .*outdated: no route/) }])
   })
 
-  it('of hidden hosts are refused, without a request to them', async () => {
+  it('rejects items from origins that are not allowed, without contacting them', async () => {
     const parts = createWarm()
     await parts.providersUpstream.publish('hidden.example.test/acme/widget', '1.0.0')
     const wanted = {
@@ -180,7 +183,7 @@ describe('providers', () => {
     expect([...parts.providersUpstream.asked, ...parts.modulesUpstream.asked]).toEqual([])
   })
 
-  it('that a sealed mirror has not cached are refused, and the cached ones are found', async () => {
+  it('warming a sealed mirror finds cached items, and rejects the rest with NOT_CACHED', async () => {
     const online = await withWidgets('1.0.0', '2.0.0')
     await warmed(online, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
     const { records, blobs } = online
@@ -203,8 +206,8 @@ describe('providers', () => {
   })
 })
 
-describe('modules', () => {
-  it('are fetched with what they call, at the versions that their files require; circular calls end', async () => {
+describe('warming modules', () => {
+  it('fetches the dependencies of a module at the required versions, and stops at cycles', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     await parts.providersUpstream.publish('acme/gadget', '1.0.0')
     const { modulesUpstream } = parts
@@ -228,7 +231,7 @@ describe('modules', () => {
     expect(short(alone.outcomes)).toEqual({ 'acme/a/aws 1.0.0': 'held' })
   })
 
-  it('are followed from the called folder only; a requested module from its root and all submodules', async () => {
+  it('follows only the named subdirectory of a module, or else its root and all submodules', async () => {
     const parts = await withWidgets('1.0.0')
     await parts.providersUpstream.publish('acme/gadget', '1.0.0')
     await parts.providersUpstream.publish('acme/unused', '1.0.0')
@@ -248,7 +251,7 @@ describe('modules', () => {
     })
   })
 
-  it('share one version of a provider if one satisfies all of them; else each gets its own', async () => {
+  it('picks one provider version for nested modules if possible, or else one per constraint', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
     const { modulesUpstream } = parts
     modulesUpstream.publish('acme/net/aws', '1.0.0', {
@@ -267,7 +270,7 @@ describe('modules', () => {
     })
   })
 
-  it('in git or at a URL are reported as not mirrored', async () => {
+  it('reports calls to unserved git sources as not mirrored, without their credentials', async () => {
     const parts = createWarm()
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
       'main.tf': calls({
@@ -282,7 +285,7 @@ describe('modules', () => {
     expect(JSON.stringify(items)).not.toContain('secret')
   })
 
-  it('are followed at most ten levels deep', async () => {
+  it('follows module calls at most ten levels deep', async () => {
     const parts = createWarm()
     for (let n = 1; n <= 12; n++) {
       parts.modulesUpstream.publish(`acme/deep${n}/aws`, '1.0.0', {
@@ -294,7 +297,7 @@ describe('modules', () => {
     expect(short(outcomes)['acme/deep11/aws 1.0.0']).toBe('refused')
   })
 
-  it('are cached even if the called folder does not exist, but cannot be followed', async () => {
+  it('caches a module whose requested subdirectory is missing, and fails that subdirectory', async () => {
     const parts = createWarm()
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': '' })
     const { outcomes } = await warmed(parts, { modules: [{ source: 'acme/net/aws//modules/none', version: '1.0.0' }] })
@@ -302,8 +305,8 @@ describe('modules', () => {
   })
 })
 
-describe('a configuration', () => {
-  it('gets providers that satisfy all its folders: local modules, registry modules and what those call', async () => {
+describe('warming a configuration', () => {
+  it('picks provider versions that satisfy the root, its local modules and its registry modules', async () => {
     const parts = await withWidgets('1.0.0', '1.5.0', '2.0.0')
     await parts.providersUpstream.publish('acme/gadget', '1.0.0')
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '!= 1.5.0' }) })
@@ -326,7 +329,7 @@ describe('a configuration', () => {
     })
   })
 
-  it('may call local modules outside of its root, which may call others there', async () => {
+  it('follows nested local modules outside the root directory', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     const { outcomes } = await warmed(parts, {
       configuration: {
@@ -338,7 +341,7 @@ describe('a configuration', () => {
     expect(short(outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'done' })
   })
 
-  it('whose constraints contradict each other fails as in Terraform, and shows the constraints', async () => {
+  it('fails a provider with contradictory constraints, and shows the constraints', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     const { items } = await warmed(parts, {
       configuration: {
@@ -349,7 +352,7 @@ describe('a configuration', () => {
     expect(items).toMatchObject([{ item: `${HOST}/acme/widget ~> 1.0, ~> 2.0`, outcome: 'notPublished' }])
   })
 
-  it('uses the versions of its lock file if they satisfy its constraints', async () => {
+  it('uses the locked version of a provider if it satisfies the constraints', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     const lockFiles = [`provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`]
     const kept = await warmed(parts, {
@@ -364,7 +367,7 @@ describe('a configuration', () => {
     })
   })
 
-  it('uses the default registry of its client for addresses without a host, never the default origin', async () => {
+  it('resolves hostless addresses in files at the default registry of the client, not at defaultOrigin', async () => {
     const files = {
       terraform: { required_providers: { widget: { source: 'acme/widget' } } },
       module: { net: { source: 'acme/net/aws' } },
@@ -379,14 +382,14 @@ describe('a configuration', () => {
   })
 
   it.each<[string, Partial<WarmRequest>]>([
-    ['the request says so', { client: 'tofu' }],
-    ['it has a .tofu file', { configuration: { 'extra.tofu': '' } }],
-    ['a local module of it has one', { configuration: { 'sub/more.tofu': '' } }],
+    ['the request names OpenTofu', { client: 'tofu' }],
+    ['the root has a .tofu file', { configuration: { 'extra.tofu': '' } }],
+    ['a local module has a .tofu file', { configuration: { 'sub/more.tofu': '' } }],
     [
-      'OpenTofu wrote its lock file',
+      'OpenTofu wrote the lock file',
       { lockFiles: ['provider "registry.opentofu.org/acme/other" {\n  version = "1.0.0"\n}\n'] },
     ],
-  ])('gets the packages of OpenTofu if %s, also for the modules that it calls', async (_, sign) => {
+  ])('uses the OpenTofu registry for a root and its modules if %s', async (_, sign) => {
     const tofu = 'registry.opentofu.org'
     const parts = createWarm({ view: { id: 'tofu', allowsOrigin: () => true } })
     for (const type of ['widget', 'gadget', 'other']) {
@@ -416,7 +419,7 @@ describe('a configuration', () => {
     })
   })
 
-  it('that is one of several keeps to its own lock file, and an invalid one does not stop the others', async () => {
+  it('each root uses its own lock file, and an invalid root does not stop the others', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
     const lock = `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`
     const { items, outcomes } = await warmed(parts, {
@@ -437,7 +440,7 @@ describe('a configuration', () => {
     expect(items.find(({ item }) => item === './bad')?.reason).toContain('bad/main.tf:2: ')
   })
 
-  it('reports local modules whose files are missing in the request, and of git sources', async () => {
+  it('reports local modules that are missing from the request, and unmirrored git sources', async () => {
     const parts = createWarm()
     const { items } = await warmed(parts, {
       configuration: { 'main.tf': calls({ '../shared': undefined, 'git@git.example.test:acme/net.git': undefined }) },
@@ -471,7 +474,7 @@ it('a dry run ends at its time limit, and says what it has not looked up', async
   expect(parts.providersUpstream.asked).toEqual([])
 })
 
-describe('a lock file', () => {
+describe('warming a lock file', () => {
   const lock = (version: string, ...hashes: string[]): string =>
     `provider "${HOST}/acme/widget" {\n  version = "${version}"\n  hashes = [${hashes.map((hash) => `"${hash}"`).join(', ')}]\n}\n`
   const h1 = `h1:${'A'.repeat(43)}=`
@@ -480,7 +483,7 @@ describe('a lock file', () => {
     [Symbol.asyncDispose]: async () => undefined,
   }
 
-  it('gets exactly its versions, and accepts archives by their digest or by h1:', async () => {
+  it('fetches exactly the locked versions, and accepts an archive by its zh: or h1: hash', async () => {
     const parts = createWarm({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     await parts.providersUpstream.publish('acme/widget', '2.0.0')
@@ -491,7 +494,7 @@ describe('a lock file', () => {
     }
   })
 
-  it('with other hashes than those of the archive fails the item, and the reason shows both', async () => {
+  it('fails an archive that does not match a lock file, and shows the hashes of both', async () => {
     const parts = createWarm({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const [zip, other] = [`zh:${widget.digest('1.0.0', linux)}`, `h1:${'B'.repeat(43)}=`]
@@ -504,7 +507,7 @@ describe('a lock file', () => {
     for (const hash of [zip, h1, other]) expect(items[0]?.reason).toContain(hash)
   })
 
-  it('that only lacks a platform is no mismatch: the archive is cached, and the report has the command that adds it', async () => {
+  it('caches the archive if the lock file only lacks its platform, and suggests providers lock', async () => {
     const parts = createWarm({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const [other, darwin] = [`h1:${'B'.repeat(43)}=`, `zh:${widget.digest('1.0.0', 'darwin_arm64')}`]
@@ -525,7 +528,7 @@ describe('a lock file', () => {
     }
   })
 
-  it('is a mismatch if one of its hashes cannot be that of any published file', async () => {
+  it('reports a mismatch if a locked hash cannot belong to any published file', async () => {
     const parts = createWarm({ hasher })
     const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
     const replaced = lock('1.0.0', `zh:${widget.digest('1.0.0', 'darwin_arm64')}`, `zh:${'0'.repeat(64)}`)
@@ -534,7 +537,7 @@ describe('a lock file', () => {
     expect(items.map(({ code }) => code)).toEqual(PLATFORMS.map(() => 'CHECKSUM_MISMATCH'))
   })
 
-  it('that Terraform would refuse is refused before a job is created, with file, line and reason', async () => {
+  it('rejects an invalid lock file with file, line and reason before creating a job', async () => {
     const { jobs, warm } = createWarm()
     const started = jobs.start(
       warm.kind,
@@ -548,8 +551,8 @@ describe('a lock file', () => {
   })
 })
 
-describe('an invalid request', () => {
-  it('is refused as a whole, and names every invalid address, constraint and platform', async () => {
+describe('warm request validation', () => {
+  it('rejects the whole request, and lists every invalid address, constraint and platform', async () => {
     const { warm } = createWarm()
     const plan = warm.plan(
       request({
@@ -581,14 +584,14 @@ describe('an invalid request', () => {
     [{ '../main.tf': '' }, 'CONFIGURATION_FILE_INVALID'],
     [{ '../..': '' }, 'REQUEST_INVALID'],
     [{ '/etc/main.tf': '' }, 'REQUEST_INVALID'],
-  ])('as the configuration %j, is refused with %s', async (configuration, code) => {
+  ])('rejects the configuration %j with %s', async (configuration, code) => {
     const { warm } = createWarm()
     expect(await failureOf(warm.plan(request({ configuration }), AbortSignal.timeout(20_000)))).toMatchObject({ code })
   })
 })
 
 describe('a dry run', () => {
-  it('shows what would be fetched, what is cached with its size, and what is unavailable, without fetching archives', async () => {
+  it('a dry run lists items as to be fetched, cached or unavailable, and downloads no archives', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0')
     parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '2.0.0' }) })
     parts.modulesUpstream.publish('acme/new/aws', '1.0.0', { 'main.tf': '' })
@@ -597,7 +600,7 @@ describe('a dry run', () => {
       modules: [{ source: 'acme/net/aws', version: '1.0.0' }],
       followModules: false,
     })
-    const asked = parts.providersUpstream.archivesAsked
+    const requestsBefore = parts.providersUpstream.archivesAsked
     const { plan } = await planned(parts, {
       providers: [
         { source: 'acme/widget', version: '1.0.0' },
@@ -625,11 +628,11 @@ describe('a dry run', () => {
       unknownSizes: 2,
       coverage: expect.objectContaining({ notCovered: [] }),
     })
-    expect(parts.providersUpstream.archivesAsked).toBe(asked)
+    expect(parts.providersUpstream.archivesAsked).toBe(requestsBefore)
     expect(parts.modulesUpstream.asked.filter((each) => each.startsWith('files'))).toHaveLength(1)
   })
 
-  it('reports an archive that the lock file does not accept, if its digest alone shows that', async () => {
+  it('a dry run reports a lock file mismatch if the digest alone proves it', async () => {
     const parts = await withWidgets('1.0.0')
     const lock = (hash: string): string =>
       `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n  hashes = ["${hash}"]\n}\n`
@@ -643,7 +646,7 @@ describe('a dry run', () => {
   })
 })
 
-it('items with an outcome from before a restart are not fetched again, but their calls are followed', async () => {
+it('a resumed job does not refetch finished items, but still follows their dependencies', async () => {
   const first = await withWidgets()
   const publish = async ({ providersUpstream, modulesUpstream }: WarmParts) => {
     modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': undefined }) })
