@@ -7,8 +7,8 @@ import { hasPipedConfiguration, readSharedCliConfiguration } from './exec/user-c
 import { readRegistryTokens } from './registry-tokens.ts'
 
 /**
- * The token that Terraform or OpenTofu would send to the mirror, such as that of `terraform login`. Undefined for a mirror
- * below a path, because the token of its host may belong to another service.
+ * The token that Terraform or OpenTofu would send to the mirror, such as from `terraform login`. Undefined for a mirror
+ * below a path, because its host's token may belong to another service.
  */
 export async function findTerraformCredentials({ protocol, host, pathname }: URL): Promise<Credentials | undefined> {
   if (protocol !== 'https:' || pathname !== '/') return undefined
