@@ -38,7 +38,7 @@ interface Deployment {
   readonly probe: readonly string[]
 }
 
-let stage: GitStage
+let testbed: GitStage
 let parent: TestMirror
 let parentSocket: string
 let exported: string
@@ -47,7 +47,7 @@ const read = (file: string) => readFileSync(join(DEPLOY, file), 'utf8')
 
 /** As an `emptyDir`, it belongs to root and is open to everyone. */
 function createVolume(files: Record<string, string> = {}): string {
-  const directory = stage.newPath()
+  const directory = testbed.newPath()
   mkdirSync(directory)
   chmodSync(directory, 0o777)
   writeFiles(directory, files)
@@ -78,7 +78,7 @@ async function fromPod(spec: Resource, config: string): Promise<Deployment> {
       if (token) files[token.path] = await issueToken(token.audience, spec.serviceAccountName)
       else files[ca.items[0].path] = parent.caPem
     }
-    volumes[name] = persistentVolumeClaim ? addExport(stage.newPath()) : createVolume(files)
+    volumes[name] = persistentVolumeClaim ? addExport(testbed.newPath()) : createVolume(files)
   }
   const describeContainer = ({ env = [], volumeMounts }: Resource) => ({
     env: Object.fromEntries(env.map(({ name, value }: Resource) => [name, value])),
@@ -141,7 +141,7 @@ async function fromCompose(source: string): Promise<Deployment> {
 
 /** Resolves when the runner would start. */
 async function deploy({ sidecar, runner, probe }: Deployment, opened: AsyncDisposableStack) {
-  const pod = await openPod(stage.newPath(), parentSocket, opened)
+  const pod = await openPod(testbed.newPath(), parentSocket, opened)
   const inSidecar = (script: string) => pod.run({ ...sidecar, cwd: '/etc/terramirror' }, script)
   const server = inSidecar('exec terramirror serve')
   await Promise.race([once(server.child.stdout, 'data'), server.ended])
@@ -168,23 +168,23 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
   const shared = new AsyncDisposableStack()
   afterAll(() => shared.disposeAsync())
   beforeAll(async () => {
-    stage = shared.use(await GitStage.open())
-    await stage.publish('leaf')
-    await stage.publish('net', { 'main.tf': '# net' })
-    stage.origin.publishModule({
+    testbed = shared.use(await GitStage.open())
+    await testbed.publish('leaf')
+    await testbed.publish('net', { 'main.tf': '# net' })
+    testbed.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
       location: `${itemOf('net')}.git?ref=v1.0.0`,
     })
-    await stage.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    const directory = stage.newPath()
+    await testbed.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    const directory = testbed.newPath()
     writeFiles(directory, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
     const listen = { port: 0, tls: { auto: true, names: [PARENT_HOST] } }
-    parent = shared.use(await startMirror({ ...stage.options({ ...access, listen }), folder: directory }))
-    parentSocket = stage.newPath()
+    parent = shared.use(await startMirror({ ...testbed.options({ ...access, listen }), folder: directory }))
+    parentSocket = testbed.newPath()
     const relay = await forward({ path: parentSocket }, { host: '127.0.0.1', port: Number(new URL(parent.url).port) })
     shared.defer(() => void relay.close())
-    exported = stage.newPath()
+    exported = testbed.newPath()
     expect(await operate(parent, 'warm', createVolume(ROOT_MODULE), '--platform', CURRENT_PLATFORM)).toMatchObject({
       code: 0,
     })

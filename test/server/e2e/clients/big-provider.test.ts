@@ -17,16 +17,17 @@ const TIMEOUT_MS = 300_000
 const HEAVY = process.env.HEAVY !== undefined
 const VECTORS = sharedData('vectors/golden/h1-vectors.json')
 const PROGRAM = 'terraform-provider-aws_v5.100.0_x5'
-const FOLDER = process.env.BIG_PROVIDER_DIR ?? '/opt/tf-plugins/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64'
+const PROVIDER_DIRECTORY =
+  process.env.BIG_PROVIDER_DIR ?? '/opt/tf-plugins/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64'
 
 test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
-  'the real AWS provider goes through the mirror with the h1 that the whole world has in its lock files',
+  'the real AWS provider installs through the mirror with its publicly known h1 hash',
   { timeout: TIMEOUT_MS },
   async () => {
     const { h1, files } = JSON.parse(await readFile(VECTORS, 'utf8')).aws_5_100_0_linux_amd64
     const names: string[] = files.map(({ name }: { name: string }) => name)
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'big-provider-'))
-    const path = join(folder.path, 'provider.zip')
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'big-provider-'))
+    const path = join(directory.path, 'provider.zip')
     await zip(path, names)
     await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
     const release = await origin.publish({
@@ -51,7 +52,7 @@ test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
     expect(await lock()).toEqual([h1])
     await expect.poll(hashes, { timeout: 120_000, interval: 250 }).toEqual([zh, h1])
 
-    // Once more from the cache, now with both hashes stated and the origin gone.
+    // Again from the cache, now with both hashes listed and the origin stopped.
     await origin.stop()
     await terraform.reset()
     expect(await lock()).toEqual([h1])
@@ -61,7 +62,7 @@ test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
 
 function filesAvailable(): boolean {
   const provider = 'the AWS provider 5.100.0 for linux_amd64 in BIG_PROVIDER_DIR'
-  return hasSharedData('vectors') && requires(provider, existsSync(join(FOLDER, PROGRAM)))
+  return hasSharedData('vectors') && requires(provider, existsSync(join(PROVIDER_DIRECTORY, PROGRAM)))
 }
 
 /** Level 1: the test is about the content, not about the size. */
@@ -69,7 +70,7 @@ async function zip(path: string, names: readonly string[]): Promise<void> {
   const archive = new ZipFile()
   for (const name of names) {
     const mode = name === PROGRAM ? 0o100755 : 0o100644
-    archive.addFile(join(FOLDER, name), name, { compressionLevel: 1, mode })
+    archive.addFile(join(PROVIDER_DIRECTORY, name), name, { compressionLevel: 1, mode })
   }
   archive.end()
   await pipeline(archive.outputStream, createWriteStream(path))

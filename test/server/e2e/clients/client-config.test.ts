@@ -10,9 +10,9 @@ import { createMirrorWorkspace, HOST, requestsSeen, requireWidget } from '../../
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-const PORTED = 'ported.example.test:8443'
+const HOST_WITH_PORT = 'ported.example.test:8443'
 const OUTSIDE = 'outside.example.test'
-/** The text for OpenTofu is valid for Terraform too: the one option that it does not know is ignored there. */
+/** The OpenTofu configuration also works for Terraform, which ignores the one option that it does not know. */
 const CLIENTS: readonly Client[] = ['terraform', 'tofu']
 
 const stack = new AsyncDisposableStack()
@@ -21,9 +21,9 @@ let outside: TestOrigin
 let mirror: TestMirror
 
 beforeAll(async () => {
-  origin = stack.use(await startOrigin({ hosts: [HOST, PORTED] }))
+  origin = stack.use(await startOrigin({ hosts: [HOST, HOST_WITH_PORT] }))
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-  await origin.publish({ provider: `${PORTED}/acme/ported`, version: '1.0.0' })
+  await origin.publish({ provider: `${HOST_WITH_PORT}/acme/ported`, version: '1.0.0' })
   outside = stack.use(await startOrigin({ hosts: [OUTSIDE] }))
   await outside.publish({ provider: 'corp/secret', version: '0.1.0' })
   mirror = stack.use(await startMirror({ origin }))
@@ -31,17 +31,17 @@ beforeAll(async () => {
 afterAll(() => stack.disposeAsync())
 
 function print(client: Client, form: Pick<ClientConfigurationOptions, 'door' | 'direct'>, served: string[]): string {
-  // As if registry.opentofu.org were served too, so that what is printed for it is tried.
+  // Includes registry.opentofu.org, so that the configuration for that host is tested too.
   const origins = [...served, 'registry.opentofu.org', '*.corp.example']
   return formatClientConfiguration({ ...form, client, baseUrl: mirror.url, origins })
 }
 
 const widget = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 const secret = `${OUTSIDE}/corp/secret/0.1.0/${CURRENT_PLATFORM}`
-const ported = `${PORTED}/acme/ported/1.0.0/${CURRENT_PLATFORM}`
+const ported = `${HOST_WITH_PORT}/acme/ported/1.0.0/${CURRENT_PLATFORM}`
 
-describe.skipIf(terraformAvailable() === undefined)('the real terraform takes what client-config prints', () => {
-  test.each(CLIENTS)('for %s: the network mirror alone', async (client) => {
+describe.skipIf(terraformAvailable() === undefined)('the output of client-config, with the real client', () => {
+  test.each(CLIENTS)('the %s configuration with only a network mirror installs a provider', async (client) => {
     const cliConfig = print(client, { door: 'mirror', direct: false }, [HOST])
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig })
     const run = await terraform.run(['init'])
@@ -50,26 +50,30 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform takes wh
     expect(await terraform.installed()).toEqual([widget])
   })
 
-  test.each(CLIENTS)('for %s: with direct, which is asked for nothing that the mirror serves', async (client) => {
-    const seen = requestsSeen(mirror).length
-    // The CLI cannot be told an address for a host, so a host block stands in for the discovery of the outside one.
-    // That of the served host leads nowhere: had it been asked directly, init would fail.
-    const cliConfig =
-      print(client, { door: 'mirror', direct: true }, [HOST, PORTED]) +
-      hostConfig(OUTSIDE, outside.services()) +
-      hostConfig(HOST, { 'providers.v1': 'https://127.0.0.1:1/' })
-    const providers = { ...requireWidget(), secret: { source: `${OUTSIDE}/corp/secret` } }
-    await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: outside.caPem })
-    const run = await terraform.run(['init'])
-    expect(run.code, run.output).toBe(0)
-    expect(await terraform.installed()).toEqual([secret, widget])
-    await expect.poll(() => requestsSeen(mirror).length).toBeGreaterThan(seen)
-  })
+  test.each(CLIENTS)(
+    'the %s configuration with `direct` uses it only for hosts that the mirror does not serve',
+    async (client) => {
+      const seen = requestsSeen(mirror).length
+      // The CLI cannot override a host's address, so a host block replaces discovery for the outside host. The block for
+      // the mirrored host points to a closed port, so init would fail if it queried that host directly.
+      const cliConfig =
+        print(client, { door: 'mirror', direct: true }, [HOST, HOST_WITH_PORT]) +
+        hostConfig(OUTSIDE, outside.services()) +
+        hostConfig(HOST, { 'providers.v1': 'https://127.0.0.1:1/' })
+      const providers = { ...requireWidget(), secret: { source: `${OUTSIDE}/corp/secret` } }
+      await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: outside.caPem })
+      const run = await terraform.run(['init'])
+      expect(run.code, run.output).toBe(0)
+      expect(await terraform.installed()).toEqual([secret, widget])
+      await expect.poll(() => requestsSeen(mirror).length).toBeGreaterThan(seen)
+    },
+  )
 
-  test('with direct: a provider of a host with a port, which no network mirror can be asked for, is fetched directly', async () => {
+  test('a host with a port, which network mirrors do not support, falls back to `direct`', async () => {
     const cliConfig =
-      print('terraform', { door: 'mirror', direct: true }, [HOST, PORTED]) + hostConfig(PORTED, origin.services(PORTED))
-    const providers = { ...requireWidget(), ported: { source: `${PORTED}/acme/ported` } }
+      print('terraform', { door: 'mirror', direct: true }, [HOST, HOST_WITH_PORT]) +
+      hostConfig(HOST_WITH_PORT, origin.services(HOST_WITH_PORT))
+    const providers = { ...requireWidget(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: origin.caPem })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
@@ -82,13 +86,16 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform takes wh
       { client, door: 'both', direct: false } as const,
       { client, door: 'both', direct: true } as const,
     ]),
-  )('for $client: door $door, direct $direct, also for a host with a port', async ({ client, ...form }) => {
-    const cliConfig = print(client, form, [HOST, PORTED])
-    const providers = { ...requireWidget(), ported: { source: `${PORTED}/acme/ported` } }
-    await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers })
-    const run = await terraform.run(['init'])
-    expect(run.code, run.output).toBe(0)
-    expect(await terraform.installed()).toEqual([ported, widget])
-    if (form.door === 'host') expect(run.output).toContain(`${SELF_SIGNED}, key ID ${origin.key.keyId}`)
-  })
+  )(
+    'the $client configuration (setup $door, direct $direct) also installs from a host with a port',
+    async ({ client, ...form }) => {
+      const cliConfig = print(client, form, [HOST, HOST_WITH_PORT])
+      const providers = { ...requireWidget(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
+      await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers })
+      const run = await terraform.run(['init'])
+      expect(run.code, run.output).toBe(0)
+      expect(await terraform.installed()).toEqual([ported, widget])
+      if (form.door === 'host') expect(run.output).toContain(`${SELF_SIGNED}, key ID ${origin.key.keyId}`)
+    },
+  )
 })

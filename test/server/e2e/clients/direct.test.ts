@@ -14,7 +14,7 @@ const OUTSIDE = 'outside.example.test'
 const widget100 = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 const widget110 = `${HOST}/acme/widget/1.1.0/${CURRENT_PLATFORM}`
 
-describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror and direct beside it', () => {
+describe.skipIf(terraformAvailable() === undefined)('terraform with a network mirror and a `direct` fallback', () => {
   test('a version that the mirror has not fetched yet installs through the mirror', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -24,7 +24,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
     await warm.run(['init'])
     origin.reset()
 
-    await using terraform = await besideDirect(mirror, origin, { version: '1.1.0' })
+    await using terraform = await createFallbackWorkspace(mirror, origin, { version: '1.1.0' })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(run.output).toContain('verified checksum')
@@ -32,28 +32,28 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
     expect(origin.count('archive acme/widget 1.1.0')).toBe(1)
   })
 
-  test('a version younger than the list that the mirror has cached installs through the mirror', async () => {
+  test('a version that is newer than the cached version list installs through the mirror', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     await mirror.index('acme/widget')
     await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
 
-    await using terraform = await besideDirect(mirror, origin, { version: '1.1.0' })
+    await using terraform = await createFallbackWorkspace(mirror, origin, { version: '1.1.0' })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(run.output).toContain('verified checksum')
     expect(await terraform.installed()).toEqual([widget110])
   })
 
-  test("a version that the mirror's origin does not have is fetched by direct", async () => {
+  test("init falls back to `direct` for a version that the mirror's origin does not have", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using other = await startOrigin()
     await other.publish({ provider: 'acme/widget', version: '1.1.0' })
     await using mirror = await startMirror({ origin })
 
-    await using terraform = await besideDirect(mirror, other)
+    await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(run.output).toContain(`${SELF_SIGNED}, key ID ${other.key.keyId}`)
@@ -61,19 +61,19 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
     expect(origin.count('archive')).toBe(0)
   })
 
-  test('a provider that the origin of the mirror does not have is fetched by direct', async () => {
+  test("init falls back to `direct` for a provider that the mirror's origin does not have", async () => {
     await using origin = await startOrigin()
     await using other = await startOrigin()
     await other.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
 
-    await using terraform = await besideDirect(mirror, other)
+    await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([widget100])
   })
 
-  test('a host that the mirror does not allow is fetched by direct, beside one that it does', async () => {
+  test('init falls back to `direct` only for the host that the mirror does not allow', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using outside = await startOrigin({ hosts: [OUTSIDE] })
@@ -96,27 +96,27 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
     await expect.poll(() => errorsLogged(mirror)).toContain('ORIGIN_NOT_ALLOWED')
   })
 
-  test('a platform that the mirror cannot vouch for is fetched by direct, others are not', async () => {
+  test("init falls back to `direct` for a platform that the mirror's origin does not have", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: ['plan9_386'] })
     await using other = await startOrigin()
     await other.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
 
-    await using terraform = await besideDirect(mirror, other)
+    await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(other.count('archive acme/widget 1.0.0')).toBe(1)
   })
 
-  test('while the origin of the mirror is away, init fails with a reason and never slips past to direct', async () => {
+  test("init fails with 502 and does not fall back to `direct` while the mirror's origin is down", async () => {
     await using origin = await startOrigin()
     await using other = await startOrigin()
     await other.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
     await origin.stop()
 
-    await using terraform = await besideDirect(mirror, other)
+    await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
     expect(run.output).toMatch(/unsuccessful request to .*index\.json.*502|502 Bad Gateway/)
@@ -128,17 +128,17 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
   })
 
   test.each([
-    ['sums', { kind: 'sums', provider: 'acme/widget' }],
-    ['download documents', { kind: 'download', provider: 'acme/widget' }],
+    ['checksums', { kind: 'sums', provider: 'acme/widget' }],
+    ['download metadata', { kind: 'download', provider: 'acme/widget' }],
     ['archives', { kind: 'archive', provider: 'acme/widget' }],
-  ] as const)('while the origin fails for %s only, nothing slips past to direct either', async (_, matcher) => {
+  ] as const)('init does not fall back to `direct` if the origin fails only for %s', async (_, matcher) => {
     await using origin = await startOrigin()
     await using other = await startOrigin()
     for (const each of [origin, other]) await each.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
     origin.fault(matcher, { status: 503, body: 'maintenance' })
 
-    await using terraform = await besideDirect(mirror, other)
+    await using terraform = await createFallbackWorkspace(mirror, other)
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
     expect(run.output).toMatch(ARCHIVE_FAILED)
@@ -148,7 +148,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
   })
 })
 
-describe('a base URL that is not quite right', () => {
+describe('a misconfigured base URL', () => {
   const opened = new AsyncDisposableStack()
   let origin: TestOrigin
   let mirror: TestMirror
@@ -161,10 +161,10 @@ describe('a base URL that is not quite right', () => {
   afterAll(() => opened.disposeAsync())
 
   test.skipIf(terraformAvailable() === undefined).each([
-    ['without the slash at its end', 'providers'],
+    ['without a trailing slash', 'providers'],
     ['without its path', ''],
     ['with another path', 'v1/providers/'],
-  ])('%s: the client is told that nothing was found, the log names the right one', async (_, path) => {
+  ])('a mirror URL %s makes init report "not found", and the log shows the correct URL', async (_, path) => {
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig: networkMirrorConfig(mirror.url + path) })
 
     const run = await terraform.run(['init'])
@@ -180,11 +180,11 @@ describe('a base URL that is not quite right', () => {
     `/${HOST}/acme/widget/1.0.0.json`,
     `/v1/providers/${HOST}/index.json`,
     `/v1/providers/${HOST}/acme/widget/index.json`,
-  ])('%s is a 404 that names the right base URL', async (path) => {
-    const answer = await mirror.ask(path)
-    expect(answer.status).toBe(404)
-    expect(answer.headers['content-type']).toBe('application/json')
-    expect(answer.json()).toMatchObject({
+  ])('%s returns a 404 that shows the correct base URL', async (path) => {
+    const response = await mirror.ask(path)
+    expect(response.status).toBe(404)
+    expect(response.headers['content-type']).toBe('application/json')
+    expect(response.json()).toMatchObject({
       code: 'ROUTE_NOT_FOUND',
       base_url: mirror.baseUrl,
       error: expect.stringContaining(`network_mirror { url = "${mirror.baseUrl}" }`),
@@ -196,19 +196,19 @@ describe('a base URL that is not quite right', () => {
     '/v1/providers/acme/widget/versions',
     '/v1/providers/acme/widget/1.0.0/download/linux/amd64',
     `/providers/${HOST}/acme/widget/versions`,
-  ])('%s, which speaks the registry protocol beside its base URL, is told that base URL', async (path) => {
-    const answer = await mirror.ask(path)
-    expect([answer.status, answer.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
-    expect(answer.json().base_url).toBe(`${mirror.url}v1/providers/REGISTRY/`)
-    expect(answer.json().error).toContain('host "REGISTRY" { services = { "providers.v1" = ')
+  ])("the misplaced registry request %s returns a 404 that shows the registry's base URL", async (path) => {
+    const response = await mirror.ask(path)
+    expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
+    expect(response.json().base_url).toBe(`${mirror.url}v1/providers/REGISTRY/`)
+    expect(response.json().error).toContain('host "REGISTRY" { services = { "providers.v1" = ')
   })
 })
 
 /**
- * A workspace whose CLI has the mirror first and, by a `direct` block, `origin` itself beside it. The CLI cannot be told
- * an address for a host, so a `host` block leads it there.
+ * Creates a workspace whose CLI tries the mirror first, and then `origin` through a `direct` block. The CLI cannot
+ * override a host's address, so a `host` block points it to the origin.
  */
-function besideDirect(mirror: TestMirror, origin: TestOrigin, { version }: { version?: string } = {}) {
+function createFallbackWorkspace(mirror: TestMirror, origin: TestOrigin, { version }: { version?: string } = {}) {
   return createMirrorWorkspace(mirror, {
     ...(version === undefined ? {} : { version }),
     cliConfig: networkMirrorConfig(mirror.baseUrl, { direct: true }) + hostConfig(HOST, origin.services()),

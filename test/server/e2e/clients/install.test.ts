@@ -14,11 +14,11 @@ import {
 } from '../../../fixtures/terraform-cli.ts'
 
 const MINUTE_MS = 60_000
-/** index.json, VERSION.json, and the archive, by some clients with HEAD first. */
+/** index.json, VERSION.json and the archive. Some clients also send a HEAD request for the archive. */
 const COLD_REQUESTS = SENDS_HEAD ? 4 : 3
 
 describe.skipIf(terraformAvailable() === undefined)('terraform init through the mirror', () => {
-  test('installs a signed provider, with one request for each document and one of each at the origin', async () => {
+  test('installs a signed provider, and requests each file once from the mirror and once from the origin', async () => {
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -47,7 +47,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
 
   test('installs ten providers in one run, each once from the origin', async () => {
     await using origin = await startOrigin()
-    // Among them the names that mirrors stumbled over.
+    // Includes names that have broken other mirrors.
     const types = ['widget', 'widget-beta', 'null', 'a1', 'foo-rc1', 'http', 'tls', 'random', 'time', 'archive']
     await Promise.all(types.map((type) => origin.publish({ provider: `acme/${type}`, version: '4.57.0' })))
     await using mirror = await startMirror({ origin })
@@ -63,7 +63,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(origin.count('discovery')).toBe(1)
   })
 
-  test('installs a pre-release by its exact constraint, and never without', async () => {
+  test('installs a pre-release only with an exact version constraint', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
     await origin.publish({ provider: 'acme/widget', version: '1.2.0-beta.1' })
@@ -89,7 +89,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(hashesIn(await terraform.lockFile())).toEqual(hashesLocked(release.package(CURRENT_PLATFORM)))
   })
 
-  test('init -upgrade finds a new version as soon as the list is older than its lifetime', async () => {
+  test('init -upgrade finds a new version as soon as the cached version list has expired', async () => {
     let now = Date.now()
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -110,7 +110,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(origin.count('versions')).toBe(2)
   })
 
-  test('a second init with lock and .terraform asks index.json only, and nothing at the origin', async () => {
+  test('a second init in the same directory requests only index.json, and nothing from the origin', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -125,7 +125,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(origin.requests).toEqual([])
   })
 
-  test('a warm plugin cache of the client is used: with a lock, index.json is all that it asks', async () => {
+  test('init with a lock file and a warm plugin cache requests only index.json', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -141,7 +141,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     await expect.poll(() => requestsSeen(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
   })
 
-  test('two cold clients at once cost the origin one archive', async () => {
+  test('two concurrent inits on a cold cache cause only one archive download from the origin', async () => {
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0', archiveBytes: 2_000_000 })
     // Slow enough that the second client comes while the first one's download runs.
@@ -159,7 +159,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     }
   })
 
-  test('capitals and Unicode in an address lead to the one provider that the origin knows', async () => {
+  test('provider addresses that differ in case, including Unicode hosts, share one cached provider', async () => {
     await using origin = await startOrigin({ hosts: ['xn--bcher-kva.example.test'] })
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -193,7 +193,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(mirror.logText).not.toContain('s3cr3t')
   })
 
-  test('a provider or platform that the origin does not have is reported as that', async () => {
+  test('init reports a provider or platform that the origin lacks as not found or not available', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/elsewhere', version: '1.0.0', platforms: ['plan9_386'] })
     await using mirror = await startMirror({ origin })

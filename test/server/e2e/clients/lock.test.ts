@@ -11,32 +11,39 @@ import {
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-/** Two platforms that this machine is not. */
-const OTHERS = ['darwin_arm64', 'linux_arm64', 'windows_amd64'].filter((each) => each !== CURRENT_PLATFORM).slice(0, 2)
-const THREE = [CURRENT_PLATFORM, ...OTHERS]
+/** Two platforms other than this machine's. */
+const OTHER_PLATFORMS = ['darwin_arm64', 'linux_arm64', 'windows_amd64']
+  .filter((each) => each !== CURRENT_PLATFORM)
+  .slice(0, 2)
+const LOCKED_PLATFORMS = [CURRENT_PLATFORM, ...OTHER_PLATFORMS]
 
-describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and the mirror', () => {
-  test('providers lock -net-mirror locks three platforms, and twice gives equal files', async () => {
+describe.skipIf(terraformAvailable() === undefined)('lock files with the mirror', () => {
+  test('`providers lock -net-mirror` locks three platforms, and writes the same file when repeated', async () => {
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
-    const args = ['providers', 'lock', `-net-mirror=${mirror.baseUrl}`, ...THREE.map((each) => `-platform=${each}`)]
+    const args = [
+      'providers',
+      'lock',
+      `-net-mirror=${mirror.baseUrl}`,
+      ...LOCKED_PLATFORMS.map((each) => `-platform=${each}`),
+    ]
 
     await using cold = await createMirrorWorkspace(mirror)
     const run = await cold.run(args)
     expect(run.code, run.output).toBe(0)
     const lock = await cold.lockFile()
-    expect(hashesIn(lock).toSorted()).toEqual(hashesLocked(...THREE.map((each) => release.package(each))))
-    for (const platform of THREE) {
+    expect(hashesIn(lock).toSorted()).toEqual(hashesLocked(...LOCKED_PLATFORMS.map((each) => release.package(each))))
+    for (const platform of LOCKED_PLATFORMS) {
       await expect.poll(() => requestsSeen(mirror)).toContain(`GET acme/widget 1.0.0 ${platform}`)
     }
 
-    // A repetition over the file, and a new file, now that VERSION.json states h1 beside zh: zh comes first, since the client
-    // unpacks before it checks where h1 does.
-    const stated = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives
-    for (const platform of THREE) {
+    // Repeats the command with an existing and a new lock file, now that VERSION.json lists h1 as well as zh. zh comes
+    // first, because otherwise the client unpacks the archive before it verifies it.
+    const fetchListedArchives = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives
+    for (const platform of LOCKED_PLATFORMS) {
       const { sha256, h1 } = release.package(platform)
-      await expect.poll(async () => (await stated())[platform].hashes).toEqual([`zh:${sha256}`, h1])
+      await expect.poll(async () => (await fetchListedArchives())[platform].hashes).toEqual([`zh:${sha256}`, h1])
     }
     await cold.run(args)
     expect(await cold.lockFile()).toBe(lock)
@@ -49,7 +56,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     expect(await terraform.run(['init', '-lockfile=readonly'])).toMatchObject({ code: 0 })
   })
 
-  test('a lock made straight from the origin installs with -lockfile=readonly, here and elsewhere', async () => {
+  test('a lock file created at the origin works through the mirror, read-only and for other platforms', async () => {
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const lock = await lockAtOrigin(origin, ['init'])
@@ -62,8 +69,8 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     expect(await here.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
     expect(await here.lockFile()).toBe(lock)
 
-    // The lock knows the other platforms by zh alone: only the origin's very bytes fit.
-    for (const platform of OTHERS) {
+    // The lock file has only zh hashes for the other platforms, so only the origin's exact bytes match.
+    for (const platform of OTHER_PLATFORMS) {
       await using elsewhere = await createMirrorWorkspace(mirror, { lockFile: lock })
       const run = await elsewhere.run(['providers', 'lock', `-net-mirror=${mirror.baseUrl}`, `-platform=${platform}`])
       expect(run.code, run.output).toBe(0)
@@ -71,10 +78,10 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     }
   })
 
-  test('a lock made at the origin for two platforms works through the mirror for both', async () => {
+  test('a lock file created at the origin for two platforms works through the mirror for both', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/gadget', version: '2.3.4' })
-    const [other = ''] = OTHERS
+    const [other = ''] = OTHER_PLATFORMS
     const providers = { gadget: { source: `${HOST}/acme/gadget` } }
     const platforms = [`-platform=${CURRENT_PLATFORM}`, `-platform=${other}`]
     const lock = await lockAtOrigin(origin, ['providers', 'lock', ...platforms], providers)
@@ -90,10 +97,10 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     expect(await both.lockFile()).toBe(lock)
   })
 
-  test("a lock that knows only another platform's bytes is not satisfied by the mirror either", async () => {
+  test("a read-only init fails if the lock file has only another platform's hashes", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    const [other = ''] = OTHERS
+    const [other = ''] = OTHER_PLATFORMS
     await using mirror = await startMirror({ origin })
     await using terraform = await createMirrorWorkspace(mirror)
     await terraform.run(['providers', 'lock', `-net-mirror=${mirror.baseUrl}`, `-platform=${other}`])
@@ -104,7 +111,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     expect(await terraform.installed()).toEqual([])
   })
 
-  test('a lock made through the mirror grows to the full one at the origin, without a contradiction', async () => {
+  test('a lock file created through the mirror can be extended at the origin without conflicts', async () => {
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -112,7 +119,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
     await terraform.run(['init'])
     const mirrored = await terraform.lockFile()
 
-    const platforms = THREE.map((each) => `-platform=${each}`)
+    const platforms = LOCKED_PLATFORMS.map((each) => `-platform=${each}`)
     const direct = hostConfig(HOST, origin.services())
     await using grown = await createMirrorWorkspace(mirror, {
       lockFile: mirrored,
@@ -127,7 +134,7 @@ describe.skipIf(terraformAvailable() === undefined)('lock files of terraform and
   })
 })
 
-/** The lock file that the CLI writes when it asks the origin itself, past every mirror. */
+/** The lock file that the CLI writes when it queries the origin directly. */
 async function lockAtOrigin(origin: TestOrigin, args: readonly string[], providers = requireWidget()): Promise<string> {
   await using terraform = await createWorkspace({
     providers,

@@ -14,13 +14,13 @@ import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terrafor
 const HOUR_MS = 3_600_000
 const OTHER = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm64'
 
-describe.skipIf(terraformAvailable() === undefined)('terraform while the origin is away', () => {
+describe.skipIf(terraformAvailable() === undefined)('terraform during an origin outage', () => {
   test.each([
-    ['at once', 0, false],
+    ['immediately', 0, false],
     ['a day later', 24 * HOUR_MS, false],
     ['after a restart of the mirror', 0, true],
     ['after a restart, a month later', 30 * 24 * HOUR_MS, true],
-  ])('what is cached installs without the origin: %s', async (_, passedMs, restarted) => {
+  ])('a cached provider installs while the origin is down: %s', async (_, passedMs, restarted) => {
     let now = Date.now()
     await using origin = await startOrigin()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -39,7 +39,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while the origin 
   })
 
   test.each(['1.0.0', '1.2.0-beta.1+build.7'])(
-    'another platform of %s is still told of; only its archive fails, and the log says why',
+    'an uncached platform of %s is still listed, but its download fails and the log explains why',
     async (version) => {
       await using origin = await startOrigin()
       const release = await origin.publish({ provider: 'acme/widget', version })
@@ -50,9 +50,9 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while the origin 
       await origin.stop()
       await mirror.restart()
 
-      const document = await mirror.version('acme/widget', version)
-      expect(document.status).toBe(200)
-      const { archives } = document.json()
+      const metadata = await mirror.version('acme/widget', version)
+      expect(metadata.status).toBe(200)
+      const { archives } = metadata.json()
       expect(Object.keys(archives).toSorted()).toEqual(release.packages.map(({ platform }) => platform).toSorted())
       expect(archives[OTHER].hashes).toEqual([`zh:${release.package(OTHER).sha256}`])
 
@@ -69,7 +69,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while the origin 
     },
   )
 
-  test('a provider that is not cached fails with an outage, never with "not found"', async () => {
+  test('an uncached provider fails with a gateway error, never with "not found"', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await origin.publish({ provider: 'acme/gadget', version: '1.0.0' })
@@ -87,7 +87,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while the origin 
     expect(run.output).not.toContain('was not found')
   })
 
-  test('an origin that accepts and never answers does not keep a cached provider from its users', async () => {
+  test('a cached provider installs while the origin accepts connections but never responds', async () => {
     let now = Date.now()
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -106,7 +106,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while the origin 
   test.each([
     ['one version', '1.0.0'],
     ['the whole provider', undefined],
-  ])('a lock file outlives its version when the origin withdraws %s', async (_, withdrawn) => {
+  ])('a locked, cached version still installs after the origin withdraws %s', async (_, withdrawn) => {
     let now = Date.now()
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })

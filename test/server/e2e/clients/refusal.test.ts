@@ -6,7 +6,7 @@ import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { registryArchivePath, registryConfig } from '../../../fixtures/registry-client.ts'
 import { CLIENT, CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-/* Clients print only the status line of a refusal, so that line must say what is wrong. */
+/** Clients print only the status line of a rejection, so that line must say what is wrong. */
 
 const PROVIDER = 'acme/forged'
 const providers = { forged: { source: `${HOST}/${PROVIDER}` } }
@@ -24,7 +24,7 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-test('OpenTofu gets a refused archive as 422, which it does not repeat, and all others get it as 502', async () => {
+test('a rejected archive returns 422 to OpenTofu, which then does not retry, and 502 to other clients', async () => {
   for (const path of [
     mirror.archivePath(PROVIDER, '1.0.0', CURRENT_PLATFORM),
     registryArchivePath(PROVIDER, '1.0.0', CURRENT_PLATFORM),
@@ -34,19 +34,19 @@ test('OpenTofu gets a refused archive as 422, which it does not repeat, and all 
       ['Terraform/1.15.5', 502],
       ['Go-http-client/1.1', 502],
     ] as const) {
-      const answer = await mirror.ask(path, { headers: { 'user-agent': userAgent } })
-      expect([answer.status, answer.json().code]).toEqual([status, 'SIGNATURE_INVALID'])
+      const response = await mirror.ask(path, { headers: { 'user-agent': userAgent } })
+      expect([response.status, response.json().code]).toEqual([status, 'SIGNATURE_INVALID'])
     }
   }
-  const document = await mirror.version(PROVIDER, '1.0.0', { headers: { 'user-agent': 'OpenTofu/1.11.5' } })
-  expect(document.status).toBe(502)
+  const metadata = await mirror.version(PROVIDER, '1.0.0', { headers: { 'user-agent': 'OpenTofu/1.11.5' } })
+  expect(metadata.status).toBe(502)
 })
 
-describe.skipIf(terraformAvailable() === undefined)('the client tells the person at the terminal', () => {
+describe.skipIf(terraformAvailable() === undefined)("the client's error output", () => {
   test.each([
     ['a network mirror', undefined],
     ['a registry', () => registryConfig(mirror.url)],
-  ])('which signature is wrong, behind %s', async (_protocol, cliConfig) => {
+  ])('init reports the invalid signature when it uses the mirror as %s', async (_protocol, cliConfig) => {
     await using terraform = await createMirrorWorkspace(mirror, {
       providers,
       ...(cliConfig === undefined ? {} : { cliConfig: cliConfig() }),
@@ -56,7 +56,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client tells the person
     expect(run.output.replaceAll(/\s+/g, ' ')).toContain('SIGNATURE_INVALID: the signature of SHA256SUMS')
   })
 
-  test('which bytes are wrong, and asks for the archive only once', async () => {
+  test('init reports an error for a tampered archive, and requests the archive only once', async () => {
     await origin.publish({ provider: 'acme/altered', version: '1.0.0' })
     using _ = origin.fault({ kind: 'archive', provider: 'acme/altered' }, { wrongBytes: true })
     await using terraform = await createMirrorWorkspace(mirror, {
@@ -64,7 +64,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client tells the person
     })
     const run = await terraform.run(['init'])
     expect(run.code).toBe(1)
-    // Terraform shows only the number of the status.
+    // Terraform shows only the status code.
     expect(run.output).toMatch(CLIENT?.product === 'OpenTofu' ? /422 .*\(CHECKSUM_MISMATCH: / : /\b502\b/)
     expect(requestsSeen(mirror).filter((request) => request.startsWith('GET acme/altered 1.0.0 '))).toHaveLength(1)
   })

@@ -31,7 +31,7 @@ const TAMPERINGS: readonly Tampering[] = [
     },
   },
   {
-    what: 'the archive is one of another version',
+    what: 'the archive belongs to another version',
     cause: /CHECKSUM_MISMATCH: .*has SHA-256 [0-9a-f]{64}, but [0-9a-f]{64} is published/,
     async publish(origin) {
       await origin.publish(widget)
@@ -40,7 +40,7 @@ const TAMPERINGS: readonly Tampering[] = [
     },
   },
   {
-    what: 'the archive ends early, and cleanly',
+    what: 'the archive is silently truncated',
     cause: /CHECKSUM_MISMATCH|UPSTREAM_/,
     async publish(origin) {
       await origin.publish(widget)
@@ -48,7 +48,7 @@ const TAMPERINGS: readonly Tampering[] = [
     },
   },
   {
-    what: 'another key signed than the one listed',
+    what: 'the signing key is not the listed key',
     cause: /SIGNATURE_INVALID/,
     async publish(origin) {
       await origin.publish({ ...widget, key: await createOriginKey(), listedKeys: [origin.key] })
@@ -60,12 +60,12 @@ const TAMPERINGS: readonly Tampering[] = [
     publish: async (origin) => origin.publish({ ...widget, key: await createOriginKey({ revoked: true }) }),
   },
   {
-    what: 'nobody signed',
+    what: 'the release is unsigned',
     cause: /SIGNATURE_(REQUIRED|MISSING)/,
     publish: (origin) => origin.publish({ ...widget, key: null }),
   },
   {
-    what: 'the signature is of another text',
+    what: 'the signature is for other content',
     cause: /SIGNATURE_INVALID/,
     async publish(origin) {
       await origin.publish(widget)
@@ -82,8 +82,8 @@ const TAMPERINGS: readonly Tampering[] = [
   },
 ]
 
-describe.skipIf(terraformAvailable() === undefined)('terraform while somebody tampers with the origin', () => {
-  test.each(TAMPERINGS)('$what: init fails, nothing is installed, the log names the cause', async (tampering) => {
+describe.skipIf(terraformAvailable() === undefined)('terraform with a compromised origin', () => {
+  test.each(TAMPERINGS)('init fails, installs nothing, and the mirror logs the cause if $what', async (tampering) => {
     await using origin = await startOrigin()
     await tampering.publish(origin)
     await using mirror = await startMirror({ origin })
@@ -97,7 +97,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while somebody ta
     await expect.poll(() => errorsLogged(mirror)).toMatch(tampering.cause)
   })
 
-  test('direct beside the mirror is no way round its refusal', async () => {
+  test("a `direct` block does not bypass the mirror's rejection of a release", async () => {
     await using origin = await startOrigin()
     const key = await createOriginKey()
     await origin.publish({ ...widget, key, listedKeys: [origin.key] })
@@ -115,7 +115,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while somebody ta
     expect(honest.count('archive')).toBe(0)
   })
 
-  test('what was refused installs minutes after the origin is honest again, without a restart', async () => {
+  test('a rejected archive installs five minutes after the origin is fixed, without a restart', async () => {
     const clock = new TestClock()
     await using origin = await startOrigin()
     await origin.publish(widget)
@@ -124,14 +124,14 @@ describe.skipIf(terraformAvailable() === undefined)('terraform while somebody ta
     const fault = origin.fault({ kind: 'archive' }, { wrongBytes: true })
     expect(await terraform.run(['init'])).toMatchObject({ code: 1 })
     fault.clear()
-    // Until then the refusal is remembered, so that repeated requests cost no download.
+    // The rejection is cached for this long, so that repeated requests cause no download.
     clock.advance(5 * 60_000)
 
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
   })
 
-  test('bytes that were cached before the origin went bad are served on, and stay those in lock files', async () => {
+  test('a cached archive still matches lock files after the origin republishes the version', async () => {
     let now = Date.now()
     await using origin = await startOrigin()
     await origin.publish(widget)

@@ -20,14 +20,14 @@ import { BASE_ENV, QUOTED_PROGRAM } from '../../../programs.ts'
 
 const WIDGET = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 
-describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trust the mirror', () => {
-  test('what serve prints works as pasted into a shell that has nothing but PATH', async () => {
+describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform and the mirror', () => {
+  test('the setup snippet that `serve` prints works in a shell that has only PATH set', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await spawnMirror({ origin })
     await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig: '' })
 
-    const snippet = snippetOf(mirror.stdout)
+    const snippet = extractSnippet(mirror.stdout)
     expect(snippet).toContain('export TF_CLI_CONFIG_FILE=')
     expect(snippet).toContain('export SSL_CERT_FILE=')
     const run = await paste(snippet, terraform.dir)
@@ -36,14 +36,14 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(await terraform.installed()).toEqual([WIDGET])
   })
 
-  test('it works as pasted from a data folder with blanks and quotes in its name', async () => {
+  test('the setup snippet works if the data directory has spaces and quotes in its path', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using parent = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
     await using mirror = await spawnMirror({ origin, folder: join(parent.path, "it's $HOME `here`") })
     await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig: '' })
 
-    const run = await paste(snippetOf(mirror.stdout), terraform.dir)
+    const run = await paste(extractSnippet(mirror.stdout), terraform.dir)
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([WIDGET])
 
@@ -53,7 +53,7 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(withExec).toMatchObject({ code: 0, output: expect.stringContaining('1 provider prepared') })
   })
 
-  test('a client that does not trust the authority of the mirror installs nothing', async () => {
+  test("a client that does not trust the mirror's CA installs nothing", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -68,7 +68,7 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(requestsSeen(mirror)).toEqual([])
   })
 
-  test('a client that trusts the mirror trusts it on after a restart', async () => {
+  test("the mirror's CA certificate stays valid after a restart", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -83,7 +83,7 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(run.code, run.output).toBe(0)
   })
 
-  test('after an address is added, the old name works with both files, and the new address with the new one', async () => {
+  test('after an address is added, the old name works with both CA files, the new address only with the new CA', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -102,37 +102,37 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
   })
 
   test.each(['/some/prefix', '/t/0123-token~x/a%20b'])(
-    'behind a TLS front and the path prefix %s init works, and no URL leads out of the prefix',
+    'init works behind a reverse proxy with the path prefix %s, and no URL leaves the prefix',
     async (prefix) => {
       await using origin = await startOrigin()
       for (const version of ['1.0.0', '1.0.1+build.7']) await origin.publish({ provider: 'acme/widget', version })
       await using mirror = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-      await using front = await startTlsFront({ prefix, target: mirror.url.replace('localhost', '127.0.0.1') })
+      await using proxy = await startTlsFront({ prefix, target: mirror.url.replace('localhost', '127.0.0.1') })
 
       for (const version of ['1.0.0', '1.0.1+build.7']) {
         await using terraform = await createMirrorWorkspace(mirror, {
           version,
-          cliConfig: networkMirrorConfig(`${front.url}providers/`),
-          caPem: front.caPem,
+          cliConfig: networkMirrorConfig(`${proxy.url}providers/`),
+          caPem: proxy.caPem,
         })
         const run = await terraform.run(['init'])
         expect(run.code, run.output).toBe(0)
         expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
       }
-      expect(front.strays).toEqual([])
+      expect(proxy.strays).toEqual([])
     },
   )
 
-  test("the operator's own certificate is served, and its replacement without a restart", async () => {
+  test('the mirror serves a configured certificate, and picks up its replacement without a restart', async () => {
     const before = await createTestAuthority()
     const after = await createTestAuthority()
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
-    await writeCertificate(folder.path, before)
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
+    await writeCertificate(directory.path, before)
     await using mirror = await startMirror({
       origin,
-      folder: folder.path,
+      folder: directory.path,
       caPem: before.caPem,
       config: { listen: { port: 0, tls: { certFile: './server.pem', keyFile: './server-key.pem' } } },
     })
@@ -146,25 +146,25 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(await initTrusting(after)).toMatchObject({ code: 1 })
     const { port } = new URL(mirror.url)
     const served = await fingerprintServed(Number(port))
-    await writeCertificate(folder.path, after)
+    await writeCertificate(directory.path, after)
     await expect.poll(() => fingerprintServed(Number(port))).not.toBe(served)
 
     expect(await initTrusting(after)).toMatchObject({ code: 0 })
     expect(await initTrusting(before)).toMatchObject({ code: 1 })
-    // It has no authority of its own to make then.
+    // With a configured certificate, the mirror creates no CA.
     await expect(access(join(mirror.dataDir, 'state', 'tls', 'ca.pem'))).rejects.toThrow('ENOENT')
   })
 })
 
-/** The lines for a shell in the notice of `serve`. */
-function snippetOf(notice: string): string {
+/** Extracts the shell snippet from the output of `serve`. */
+function extractSnippet(notice: string): string {
   const [, snippet] = /paste this into a shell[^\n]*:\n\n(.*?)\n\n/s.exec(notice) ?? []
   if (snippet === undefined) throw new Error(`no lines for a shell in: ${notice}`)
   return snippet
 }
 
 async function paste(snippet: string, cwd: string): Promise<{ code: number; output: string }> {
-  // Without CHECKPOINT_DISABLE the CLI asks the Internet for its newest version.
+  // Without CHECKPOINT_DISABLE, the CLI checks online for a newer version.
   const env = { ...BASE_ENV, CHECKPOINT_DISABLE: '1' }
   const child = spawn('bash', ['-e', '-c', snippet], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], timeout: 60_000 })
   const code = new Promise<number>((resolve) => child.once('close', (code) => resolve(code ?? -1)))
@@ -172,10 +172,10 @@ async function paste(snippet: string, cwd: string): Promise<{ code: number; outp
   return { code: await code, output: output.join('') }
 }
 
-async function writeCertificate(folder: string, authority: TestAuthority): Promise<void> {
-  const { cert, key } = await authority.issue(['localhost', '127.0.0.1'])
-  await writeFile(join(folder, 'server.pem'), cert)
-  await writeFile(join(folder, 'server-key.pem'), key)
+async function writeCertificate(directory: string, ca: TestAuthority): Promise<void> {
+  const { cert, key } = await ca.issue(['localhost', '127.0.0.1'])
+  await writeFile(join(directory, 'server.pem'), cert)
+  await writeFile(join(directory, 'server-key.pem'), key)
 }
 
 function fingerprintServed(port: number): Promise<string> {

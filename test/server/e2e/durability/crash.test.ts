@@ -17,7 +17,7 @@ beforeAll(async () => {
 
 afterAll(() => origin[Symbol.asyncDispose]())
 
-/** The same seed gives the same moments (mulberry32). */
+/** The same seed gives the same kill times (mulberry32). */
 function createRandom(seed: number): () => number {
   let state = seed
   return () => {
@@ -28,8 +28,8 @@ function createRandom(seed: number): () => number {
   }
 }
 
-async function filesBelow(folder: string): Promise<string[]> {
-  const entries = await readdir(folder, { recursive: true, withFileTypes: true })
+async function filesBelow(directory: string): Promise<string[]> {
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true })
   return entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name))
 }
 
@@ -54,22 +54,22 @@ async function isPublished(dataDir: string, digest: string): Promise<boolean> {
   )
 }
 
-async function assertSoundFolder({ dataDir }: SpawnedMirror, moment: string): Promise<void> {
-  await expect.poll(() => readdir(join(dataDir, 'tmp')), { message: moment }).toEqual([])
-  expect(await readdir(join(dataDir, 'quarantine')), moment).toEqual([])
+async function assertDataDirIntact({ dataDir }: SpawnedMirror, label: string): Promise<void> {
+  await expect.poll(() => readdir(join(dataDir, 'tmp')), { message: label }).toEqual([])
+  expect(await readdir(join(dataDir, 'quarantine')), label).toEqual([])
   for (const file of await filesBelow(join(dataDir, 'blobs'))) {
     const digest = createHash('sha256')
       .update(await readFile(file))
       .digest('hex')
-    expect(file.endsWith(`/${digest}`), `${file} ${moment}`).toBe(true)
+    expect(file.endsWith(`/${digest}`), `${file} ${label}`).toBe(true)
   }
   for (const file of await filesBelow(join(dataDir, 'records'))) {
     const record = JSON.parse(await readFile(file, 'utf8'))
-    expect(record.format, `${file} ${moment}`).toBe(1)
+    expect(record.format, `${file} ${label}`).toBe(1)
   }
 }
 
-test('after kill -9 in mid-write at six random moments the next answer is right, and nothing torn or unfinished is left', {
+test('kill -9 at six random points of a write leaves no corrupt or partial files, and responses stay correct', {
   timeout: 180_000,
 }, async () => {
   const seed = randomInt(2 ** 31)
@@ -86,7 +86,7 @@ test('after kill -9 in mid-write at six random moments the next answer is right,
     // Three kills fall within the download, one around fsync and rename, two while the records are written.
     const phase = round < 3 ? 'download' : round < 4 ? 'commit' : 'record'
     const fraction = random()
-    const moment = `in round ${round} with seed ${seed}: ${phase} at ${fraction}`
+    const label = `in round ${round} with seed ${seed}: ${phase} at ${fraction}`
     const fault = origin.fault({ kind: 'archive', times: 1 }, phase === 'download' ? { trickle: 12_000_000 } : {})
     await mirror.index(provider)
     const lost = mirror.archive(provider, version, PLATFORM).catch((error: unknown) => error)
@@ -97,9 +97,9 @@ test('after kill -9 in mid-write at six random moments the next answer is right,
     } else {
       const nearlyWhole = async () => (await unfinishedBytes(mirror.dataDir)) > body.size - 1_100_000
       const published = () => isPublished(mirror.dataDir, digest)
-      // What is between fsync and rename is over within a fraction of a millisecond.
-      const hasCome = async () => (phase === 'commit' && (await nearlyWhole())) || (await published())
-      await expect.poll(hasCome, { interval: 0 }).toBe(true)
+      // The window between fsync and rename lasts only a fraction of a millisecond.
+      const isPhaseReached = async () => (phase === 'commit' && (await nearlyWhole())) || (await published())
+      await expect.poll(isPhaseReached, { interval: 0 }).toBe(true)
       await delay(fraction * 15)
     }
     await mirror.kill()
@@ -109,15 +109,15 @@ test('after kill -9 in mid-write at six random moments the next answer is right,
     else if ((await readdir(join(mirror.dataDir, 'tmp'))).length > 0) killedUnfinished += 1
 
     await mirror.start()
-    await assertSoundFolder(mirror, moment)
-    const answer = await mirror.archive(provider, version, PLATFORM)
-    expect(answer.status, moment).toBe(200)
-    expect(createHash('sha256').update(answer.body).digest('hex'), moment).toBe(digest)
-    const document = await mirror.version(provider, version)
-    expect(document.json().archives[PLATFORM].hashes[0], moment).toBe(`zh:${digest}`)
+    await assertDataDirIntact(mirror, label)
+    const response = await mirror.archive(provider, version, PLATFORM)
+    expect(response.status, label).toBe(200)
+    expect(createHash('sha256').update(response.body).digest('hex'), label).toBe(digest)
+    const metadata = await mirror.version(provider, version)
+    expect(metadata.json().archives[PLATFORM].hashes[0], label).toBe(`zh:${digest}`)
   }
   console.info(`killed before the blob had its name: ${killedUnfinished}, after: ${killedPublished}`)
-  // Else the kills came when nothing was going on, and the test has shown nothing.
+  // Otherwise the kills hit an idle mirror, and the test proves nothing.
   expect(killedUnfinished).toBeGreaterThanOrEqual(2)
   expect(killedPublished).toBeGreaterThanOrEqual(2)
 
@@ -126,5 +126,5 @@ test('after kill -9 in mid-write at six random moments the next answer is right,
   for (let round = 0; round < 6; round++) {
     expect((await mirror.archive(provider, `1.${round}.0`, PLATFORM)).headers['terramirror-cache']).toBe('hit')
   }
-  await assertSoundFolder(mirror, 'at the end')
+  await assertDataDirIntact(mirror, 'at the end')
 })

@@ -48,13 +48,13 @@ async function flipBit(file: string): Promise<void> {
 }
 
 const damages: { name: string; damage: (file: string) => Promise<void>; setAside: boolean; unnoticed?: true }[] = [
-  { name: 'one bit flipped, with the old time', damage: flipBit, setAside: true, unnoticed: true },
+  { name: 'changed by one bit with the same mtime', damage: flipBit, setAside: true, unnoticed: true },
   { name: 'emptied', damage: (file) => truncate(file, 0), setAside: true },
   { name: 'deleted', damage: (file) => rm(file), setAside: false },
-  { name: 'cut to its half', damage: (file) => truncate(file, 500_000), setAside: true },
+  { name: 'truncated by half', damage: (file) => truncate(file, 500_000), setAside: true },
   { name: 'longer than it was', damage: (file) => appendFile(file, 'more'), setAside: true },
   {
-    name: 'replaced by another whole file',
+    name: 'replaced by another file',
     damage: async (file) => {
       const { size } = await stat(file)
       await rm(file)
@@ -88,20 +88,20 @@ async function countDamaged(mirror: TestMirror): Promise<number> {
 }
 
 /** `before`: what `countDamaged` returned before the archive was requested. */
-async function assertSetAside(
+async function assertQuarantined(
   mirror: TestMirror,
   archive: PublishedPackage,
   expected: boolean,
   before: number,
 ): Promise<void> {
-  const aside = await readdir(join(mirror.dataDir, 'quarantine'))
-  expect(aside.filter((name) => name.startsWith(archive.sha256))).toHaveLength(expected ? 1 : 0)
+  const quarantined = await readdir(join(mirror.dataDir, 'quarantine'))
+  expect(quarantined.filter((name) => name.startsWith(archive.sha256))).toHaveLength(expected ? 1 : 0)
   if (!expected) return
   expect(mirror.logLines).toContainEqual(expect.objectContaining({ digest: archive.sha256, level: 'error' }))
   expect(await countDamaged(mirror)).toBe(before + 1)
 }
 
-describe('after a restart, a stored archive', () => {
+describe('a damaged archive after a restart', () => {
   let mirror: TestMirror
   // One restart for all tests, each of which is the first to use its archive.
   const fetched = new Map<string, Damaged>()
@@ -117,29 +117,29 @@ describe('after a restart, a stored archive', () => {
   })
 
   test.each(damages)(
-    'that is $name is found at its first use, set aside and fetched again',
+    'a cached archive that is $name is detected on first use and fetched again',
     async ({ name, setAside }) => {
       const { provider, archive } = fetched.get(name) ?? expect.unreachable()
       const before = await countDamaged(mirror)
       assertRight(await askArchive(mirror, provider), archive)
       expect(origin.count('archive')).toBe(1)
-      await assertSetAside(mirror, archive, setAside, before)
+      await assertQuarantined(mirror, archive, setAside, before)
       expect((await askArchive(mirror, provider)).headers['terramirror-cache']).toBe('hit')
       expect(sha256(await readFile(blobFile(mirror, archive.sha256)))).toBe(archive.sha256)
     },
   )
 
   test.each(damages)(
-    'that is $name is a clear error while the origin is away, and right again when it is back',
+    'a cached archive that is $name returns 502 while the origin is down, and is repaired afterward',
     async ({ name }) => {
       const { provider, archive } = unreachable.get(name) ?? expect.unreachable()
       await origin.stop()
-      for (let turn = 0; turn < 2; turn++) {
-        const refused = await askArchive(mirror, provider)
-        expect(refused.status).toBe(502)
-        expect(refused.json()).toMatchObject({
+      for (let attempt = 0; attempt < 2; attempt++) {
+        const rejected = await askArchive(mirror, provider)
+        expect(rejected.status).toBe(502)
+        expect(rejected.json()).toMatchObject({
           code: 'UPSTREAM_UNREACHABLE',
-          request_id: refused.headers['x-request-id'],
+          request_id: rejected.headers['x-request-id'],
         })
       }
       expect((await mirror.version(provider, VERSION)).status).toBe(200)
@@ -148,7 +148,7 @@ describe('after a restart, a stored archive', () => {
     },
   )
 
-  test.each(damages)('that is $name is not announced with a wrong length by HEAD', async ({ name }) => {
+  test.each(damages)('HEAD does not report a wrong length for a cached archive that is $name', async ({ name }) => {
     const { provider, archive } = announced.get(name) ?? expect.unreachable()
     const head = await mirror.archive(provider, VERSION, PLATFORM, { method: 'HEAD' })
     expect(head.status).toBe(200)
@@ -157,7 +157,7 @@ describe('after a restart, a stored archive', () => {
   })
 })
 
-describe('without a restart, a stored archive', () => {
+describe('a damaged archive without a restart', () => {
   let now = Date.now()
   let mirror: TestMirror
   beforeAll(async () => {
@@ -165,18 +165,21 @@ describe('without a restart, a stored archive', () => {
     return () => mirror[Symbol.asyncDispose]()
   })
 
-  test.each(damages)('that is $name is found at the latest when it is time to check again', async (each) => {
-    const before = await countDamaged(mirror)
-    const { provider, archive } = await cacheAndDamage(mirror, each)
-    if (each.unnoticed) now += 2 * HOUR_MS + 1
-    const answers = await Promise.all([1, 2, 3].map(() => askArchive(mirror, provider)))
-    for (const answer of answers) assertRight(answer, archive)
-    expect(origin.count('archive')).toBe(1)
-    await assertSetAside(mirror, archive, each.setAside, before)
-  })
+  test.each(damages)(
+    'a cached archive that is $name is detected and fetched again within recheckAfter',
+    async (each) => {
+      const before = await countDamaged(mirror)
+      const { provider, archive } = await cacheAndDamage(mirror, each)
+      if (each.unnoticed) now += 2 * HOUR_MS + 1
+      const responses = await Promise.all([1, 2, 3].map(() => askArchive(mirror, provider)))
+      for (const response of responses) assertRight(response, archive)
+      expect(origin.count('archive')).toBe(1)
+      await assertQuarantined(mirror, archive, each.setAside, before)
+    },
+  )
 })
 
-describe('in a sealed mirror, a stored archive', () => {
+describe('a damaged archive in a sealed mirror', () => {
   let mirror: LocalMirror
   const archives = new Map<string, Damaged>()
   beforeAll(async () => {
@@ -189,27 +192,27 @@ describe('in a sealed mirror, a stored archive', () => {
     return () => mirror[Symbol.asyncDispose]()
   })
 
-  test.each(damages)('that is $name is never served: the mirror says that it has not cached it', async ({ name }) => {
+  test.each(damages)('a sealed mirror returns NOT_CACHED for a cached archive that is $name', async ({ name }) => {
     const { provider } = archives.get(name) ?? expect.unreachable()
-    const refused = await askArchive(mirror, provider)
-    expect(refused.status).toBe(404)
-    expect(refused.json()).toMatchObject({ code: 'NOT_CACHED' })
+    const rejected = await askArchive(mirror, provider)
+    expect(rejected.status).toBe(404)
+    expect(rejected.json()).toMatchObject({ code: 'NOT_CACHED' })
     expect(origin.requests).toEqual([])
   })
 })
 
-test('a stored archive that cannot be read at all is a clear error or fetched again, never an empty 200', async () => {
+test('an unreadable cached archive returns 500 instead of an empty 200, and is fetched again once removed', async () => {
   await using mirror = await startWarmMirror({ origin }, archive)
   await rm(blobFile(mirror, archive.sha256))
   await mkdir(blobFile(mirror, archive.sha256))
-  const answer = await askArchive(mirror)
-  expect(answer.status).toBe(500)
-  expect(answer.json()).toMatchObject({ code: 'STORAGE_FAILED' })
+  const response = await askArchive(mirror)
+  expect(response.status).toBe(500)
+  expect(response.json()).toMatchObject({ code: 'STORAGE_FAILED' })
   await rm(blobFile(mirror, archive.sha256), { recursive: true })
   assertRight(await askArchive(mirror), archive)
 })
 
-test('damaged evidence is fetched again when it is needed, and damages no archive', async () => {
+test('damaged checksum and signature files do not stop the mirror from serving and listing the archive', async () => {
   await using mirror = await startWarmMirror({ origin }, archive)
   for (const shard of await readdir(join(mirror.dataDir, 'blobs', 'sha256'))) {
     for (const digest of await readdir(join(mirror.dataDir, 'blobs', 'sha256', shard))) {
@@ -222,9 +225,9 @@ test('damaged evidence is fetched again when it is needed, and damages no archiv
 })
 
 test.each(['shrinks', 'is emptied'])(
-  'when a blob %s while it is served, the connection is torn, not ended cleanly',
+  'if a blob %s while it is served, the connection is aborted instead of ending cleanly',
   async (how) => {
-    const stray = vi.spyOn(console, 'error')
+    const consoleError = vi.spyOn(console, 'error')
     const provider = 'acme/large'
     const release = await origin.publish({
       provider,
@@ -247,7 +250,7 @@ test.each(['shrinks', 'is emptied'])(
 
     const again = await openDownload(mirror, path)
     expect(await again.end).toEqual({ bytes: large.body.size, sha256: large.sha256, complete: true })
-    expect(stray).not.toHaveBeenCalled()
+    expect(consoleError).not.toHaveBeenCalled()
     const torn = mirror.logLines.find(({ msg, aborted }) => msg === 'request' && aborted === true)
     expect(torn).toMatchObject({ status: 200, err: { code: 'STORAGE_FAILED' } })
   },

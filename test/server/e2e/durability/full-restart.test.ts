@@ -35,18 +35,18 @@ afterAll(() => origin[Symbol.asyncDispose]())
 
 /** A file system of 4 MB in memory; undefined where mounting is not permitted. */
 async function mountDisk(): Promise<(AsyncDisposable & { path: string }) | undefined> {
-  const folder = await mkdtempDisposable(join(tmpdir(), 'test-full-restart-'))
+  const directory = await mkdtempDisposable(join(tmpdir(), 'test-full-restart-'))
   try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'tmpfs', folder.path], { stdio: 'ignore' })
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'tmpfs', directory.path], { stdio: 'ignore' })
   } catch {
-    await folder.remove()
+    await directory.remove()
     return undefined
   }
   const unmount = async (): Promise<void> => {
-    execFileSync('umount', ['-l', folder.path])
-    await folder.remove()
+    execFileSync('umount', ['-l', directory.path])
+    await directory.remove()
   }
-  return { path: folder.path, [Symbol.asyncDispose]: unmount }
+  return { path: directory.path, [Symbol.asyncDispose]: unmount }
 }
 
 /** Writes until not a single block is left. */
@@ -65,19 +65,19 @@ const probe = await mountDisk()
 await probe?.[Symbol.asyncDispose]()
 prefers('permission to mount a tmpfs', probe !== undefined)
 
-describe.skipIf(probe === undefined)('a mirror that starts on a disk without a free block', () => {
+describe.skipIf(probe === undefined)('a mirror that starts on a completely full disk', () => {
   /** A mirror with one cached archive, stopped by `signal`. `before` runs before the disk is filled. */
   async function startOnFullDisk(
-    folder: string,
+    directory: string,
     { signal = 'SIGTERM', config = {} }: { signal?: NodeJS.Signals; config?: Record<string, unknown> },
     before: () => Promise<void> = async () => undefined,
   ): Promise<SpawnedMirror> {
-    const mirror = await spawnMirror({ origin, folder })
+    const mirror = await spawnMirror({ origin, folder: directory })
     assertRight(await askArchive(mirror), cached)
     await stop(mirror, signal)
     await before()
-    await prepareFolder({ origin, folder, config })
-    await fill(folder)
+    await prepareFolder({ origin, folder: directory, config })
+    await fill(directory)
     await mirror.start()
     return mirror
   }
@@ -94,49 +94,49 @@ describe.skipIf(probe === undefined)('a mirror that starts on a disk without a f
   }
 
   test.each<NodeJS.Signals>(['SIGTERM', 'SIGKILL'])(
-    'serves what is cached, again and again, and a purge makes room: stopped by %s',
+    'serves cached archives across restarts by %s on a full disk, and a purge frees space',
     async (signal) => {
       await using disk = await mountDisk()
-      const folder = disk?.path ?? ''
-      await using mirror = await startOnFullDisk(folder, { signal })
+      const directory = disk?.path ?? ''
+      await using mirror = await startOnFullDisk(directory, { signal })
       for (let restart = 0; restart < 2; restart += 1) {
         assertRight(await askArchive(mirror), cached)
         expect((await mirror.ask('/readyz')).status).toBe(200)
-        await fill(folder)
+        await fill(directory)
         await stop(mirror, signal)
-        await fill(folder)
+        await fill(directory)
         await mirror.start()
       }
       await purge(mirror)
-      const answer = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
-      expect(sha256(answer.body)).toBe(fresh.sha256)
+      const response = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
+      expect(sha256(response.body)).toBe(fresh.sha256)
     },
     60_000,
   )
 
-  test('does so sealed too', async () => {
+  test('serves and purges cached archives on a full disk in sealed mode', async () => {
     await using disk = await mountDisk()
-    const folder = disk?.path ?? ''
-    await using mirror = await startOnFullDisk(folder, { config: { mode: 'sealed' } })
+    const directory = disk?.path ?? ''
+    await using mirror = await startOnFullDisk(directory, { config: { mode: 'sealed' } })
     assertRight(await askArchive(mirror), cached)
-    const { bavail } = await statfs(folder)
+    const { bavail } = await statfs(directory)
     await purge(mirror)
-    expect((await statfs(folder)).bavail).toBeGreaterThan(bavail)
+    expect((await statfs(directory)).bavail).toBeGreaterThan(bavail)
   })
 
-  test('evicts for what comes, where a limit says so', async () => {
+  test('evicts cached archives on a full disk to make room for a new one if minFree is set', async () => {
     await using disk = await mountDisk()
-    const folder = disk?.path ?? ''
-    await using mirror = await startOnFullDisk(folder, { config: { archives: { minFree: '50kB' } } })
-    const answer = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
-    expect(sha256(answer.body)).toBe(fresh.sha256)
+    const directory = disk?.path ?? ''
+    await using mirror = await startOnFullDisk(directory, { config: { archives: { minFree: '50kB' } } })
+    const response = await mirror.archive(NEW_PROVIDER, VERSION, PLATFORM)
+    expect(sha256(response.body)).toBe(fresh.sha256)
     expect(mirror.logText).toContain('evicted to make space')
   })
 
-  test('starts from a folder of an earlier version, which has no reserve', async () => {
+  test('starts on a full disk with an older data directory that has no reserve file', async () => {
     await using disk = await mountDisk()
-    const folder = disk?.path ?? ''
-    await using mirror = await startOnFullDisk(folder, {}, () => rm(join(folder, 'data', 'reserve')))
+    const directory = disk?.path ?? ''
+    await using mirror = await startOnFullDisk(directory, {}, () => rm(join(directory, 'data', 'reserve')))
     assertRight(await askArchive(mirror), cached)
     await purge(mirror)
   })

@@ -32,21 +32,21 @@ afterEach(() => origin.reset())
 afterAll(() => origin[Symbol.asyncDispose]())
 
 function recordFile({ dataDir }: TestMirror, provider: string, name: string): string {
-  const folder = join(dataDir, 'records', 'providers', 'registry.example.test', provider)
-  return join(folder, name === 'trust' ? 'trust.json' : `versions/${VERSION}/${name}.json`)
+  const directory = join(dataDir, 'records', 'providers', 'registry.example.test', provider)
+  return join(directory, name === 'trust' ? 'trust.json' : `versions/${VERSION}/${name}.json`)
 }
 
-const tearings: [string, (file: string) => Promise<void>][] = [
+const corruptions: [string, (file: string) => Promise<void>][] = [
   ['emptied', (file) => truncate(file, 0)],
-  ['torn', (file) => truncate(file, 60)],
+  ['truncated', (file) => truncate(file, 60)],
   ['zeroed', async (file) => writeFile(file, Buffer.alloc((await readFile(file)).length))],
-  ['of another shape', (file) => writeFile(file, '{"format":1,"platforms":[]}')],
+  ['structurally invalid', (file) => writeFile(file, '{"format":1,"platforms":[]}')],
   ['deleted', (file) => rm(file)],
 ]
 const records = ['release', 'pin', `archives/${PLATFORM}`, 'trust']
 
-describe('after a restart, with a damaged record', () => {
-  const online = records.flatMap((record) => tearings.map(([how, tear]) => ({ record, how, tear })))
+describe('a damaged record after a restart', () => {
+  const online = records.flatMap((record) => corruptions.map(([how, tear]) => ({ record, how, tear })))
   const offline = records.map((record) => ({ record, tear: (file: string) => truncate(file, 0) }))
   const cached = new Map<object, { provider: string; archive: PublishedPackage }>()
   let mirror: LocalMirror
@@ -69,7 +69,7 @@ describe('after a restart, with a damaged record', () => {
     return () => mirror[Symbol.asyncDispose]()
   })
 
-  test.each(online)('$record that is $how, the next answers are right', async (each) => {
+  test.each(online)('responses stay correct if the $record record is $how', async (each) => {
     const { provider, archive } = cached.get(each) ?? expect.unreachable()
     expect((await mirror.index(provider)).json()).toEqual({ versions: { [VERSION]: {} } })
     assertRight(await askArchive(mirror, provider), archive)
@@ -78,14 +78,14 @@ describe('after a restart, with a damaged record', () => {
   })
 
   test.each(offline)(
-    '$record and the origin away, the answers are right or a clear error, and right again when it is back',
+    'an empty $record record gives 200 or 502 while the origin is down, and correct responses afterward',
     async (each) => {
       const { provider, archive } = cached.get(each) ?? expect.unreachable()
       await origin.stop()
-      for (const answer of [await askArchive(mirror, provider), await mirror.version(provider, VERSION)]) {
-        if (answer.status === 200) continue
-        expect(answer.status).toBe(502)
-        expect(answer.json()).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+      for (const response of [await askArchive(mirror, provider), await mirror.version(provider, VERSION)]) {
+        if (response.status === 200) continue
+        expect(response.status).toBe(502)
+        expect(response.json()).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
       }
       await origin.start()
       assertRight(await askArchive(mirror, provider), archive)
@@ -94,7 +94,7 @@ describe('after a restart, with a damaged record', () => {
   )
 })
 
-test('a pinned version whose release record was lost is not replaced by other bytes of the origin', async () => {
+test('a frozen version keeps its bytes if its release record is lost and the origin republishes it', async () => {
   const provider = 'acme/changing'
   const first = await origin.publish({ provider, version: VERSION })
   const digest = first.package(PLATFORM).sha256
@@ -103,14 +103,14 @@ test('a pinned version whose release record was lost is not replaced by other by
   await truncate(recordFile(mirror, provider, 'release'), 0)
   await origin.publish({ provider, version: VERSION })
   await mirror.restart()
-  const document = await mirror.version(provider, VERSION)
-  // What VERSION.json says and what the archive is must fit together, or no client can install it.
-  if (document.status === 200) expect(document.json().archives[PLATFORM].hashes[0]).toBe(`zh:${digest}`)
-  else expect(document.json()).toMatchObject({ code: 'RELEASE_CHANGED' })
+  const metadata = await mirror.version(provider, VERSION)
+  // VERSION.json must match the archive, or no client can install it.
+  if (metadata.status === 200) expect(metadata.json().archives[PLATFORM].hashes[0]).toBe(`zh:${digest}`)
+  else expect(metadata.json()).toMatchObject({ code: 'RELEASE_CHANGED' })
   expect(sha256((await mirror.archive(provider, VERSION, PLATFORM)).body)).toBe(digest)
 })
 
-test('a clock that is set back by a year, and forward by a year, stops nothing', async () => {
+test('the mirror keeps serving when the clock jumps back or forward by years', async () => {
   let now = Date.now()
   await using mirror = await startWarmMirror({ origin, now: () => now }, archive)
   const assertServes = async (): Promise<void> => {
@@ -132,7 +132,7 @@ test('a clock that is set back by a year, and forward by a year, stops nothing',
   expect(origin.count('archive')).toBe(0)
 })
 
-test('after a clock was set back by a year, news of the origin still arrive', async () => {
+test('new versions and providers still appear after the clock is set back', async () => {
   let now = Date.now()
   const provider = 'acme/news'
   await origin.publish({ provider, version: '1.0.0' })

@@ -10,19 +10,19 @@ import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
 import { prefers } from '../../../prerequisites.ts'
 
-let stage: GitStage
+let testbed: GitStage
 beforeAll(async () => {
-  stage = await GitStage.open()
-  await publishArchive(stage.origin)
-  await stage.publish('net')
+  testbed = await GitStage.open()
+  await publishArchive(testbed.origin)
+  await testbed.publish('net')
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => testbed[Symbol.asyncDispose]())
 
-/** A folder in whose data directory `part` is a mount of its own. It has the same device, as with two Docker volumes. */
-async function splitOff(part: string, context: TestContext) {
+/** Creates a mirror directory in which `data/PART` is a separate mount of the same device, like a Docker volume. */
+async function mountSeparately(part: string, context: TestContext) {
   const opened = new AsyncDisposableStack()
-  const { path: folder } = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-split-')))
-  const path = join(folder, 'data', part)
+  const { path: directory } = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-split-')))
+  const path = join(directory, 'data', part)
   await mkdir(path, { recursive: true })
   try {
     execFileSync('mount', ['--bind', path, path], { stdio: 'ignore' })
@@ -32,19 +32,19 @@ async function splitOff(part: string, context: TestContext) {
     prefers('permission to mount a directory', false)
     context.skip()
   }
-  return { folder, path, [Symbol.asyncDispose]: () => opened.disposeAsync() }
+  return { folder: directory, path, [Symbol.asyncDispose]: () => opened.disposeAsync() }
 }
 
 test.for(['blobs', 'records', 'git', 'quarantine', 'state/records'])(
   'with %s on another mount, the mirror starts, and the log and doctor name the cause',
   async (part, context) => {
-    await using split = await splitOff(part, context)
-    await using mirror = await startMirror({ ...stage.options(), folder: split.folder })
+    await using split = await mountSeparately(part, context)
+    await using mirror = await startMirror({ ...testbed.options(), folder: split.folder })
     const cause = `${split.path} is on another file system or mount than`
     expect(mirror.logText).toContain(cause)
     const { stdout } = await runCommand(['doctor', '--offline', '--config', join(split.folder, 'config.yaml')])
     expect(stdout).toContain(`warning  folders: ${cause}`)
-    if (part === 'git') await expect(stage.clone(mirror, 'net')).rejects.toThrow()
+    if (part === 'git') await expect(testbed.clone(mirror, 'net')).rejects.toThrow()
     else if (part === 'blobs' || part === 'records') expect((await askArchive(mirror)).status).toBe(500)
     else return
     await expect.poll(() => mirror.logText).toContain('are on different file systems or mounts (EXDEV)')
@@ -52,16 +52,19 @@ test.for(['blobs', 'records', 'git', 'quarantine', 'state/records'])(
 )
 
 test('a first start with tmp on another mount fails with the cause', async (context) => {
-  await using split = await splitOff('tmp', context)
-  await expect(startMirror({ ...stage.options(), folder: split.folder })).rejects.toThrow(
+  await using split = await mountSeparately('tmp', context)
+  await expect(startMirror({ ...testbed.options(), folder: split.folder })).rejects.toThrow(
     `${split.path} and ${split.folder}/data are on different file systems`,
   )
 })
 
-test.for(['state', 'trust', '.'])('%s may be on a mount of its own', async (part, context) => {
-  await using split = await splitOff(part, context)
-  await using mirror = await startMirror({ ...stage.options(), folder: split.folder })
-  expect((await askArchive(mirror)).status).toBe(200)
-  expect(await findSplit(mirror.dataDir)).toBeUndefined()
-  expect(mirror.logText).not.toContain('EXDEV')
-})
+test.for(['state', 'trust', '.'])(
+  "the mirror works with the data directory's %s on a separate mount",
+  async (part, context) => {
+    await using split = await mountSeparately(part, context)
+    await using mirror = await startMirror({ ...testbed.options(), folder: split.folder })
+    expect((await askArchive(mirror)).status).toBe(200)
+    expect(await findSplit(mirror.dataDir)).toBeUndefined()
+    expect(mirror.logText).not.toContain('EXDEV')
+  },
+)

@@ -65,31 +65,31 @@ function start(config?: Record<string, unknown>): Promise<TestMirror> {
   return startMirror({ origin, now: clock.now, config: settings(config) })
 }
 
-/** What a mirror keeps of repositories, and of unfinished work. */
-async function filesOf({ dataDir }: TestMirror): Promise<{ copies: string[]; unfinished: string[] }> {
+/** Lists a mirror's cached repositories and temporary files. */
+async function listStoredFiles({ dataDir }: TestMirror): Promise<{ copies: string[]; unfinished: string[] }> {
   const list = (name: string): Promise<string[]> => readdir(join(dataDir, name)).catch(() => [])
   return { copies: await list(`git/${HOST}/git/acme`), unfinished: await list('tmp') }
 }
 
-/** Clones into a new folder. Returns the text of `main.tf` there. */
+/** Clones into a new directory, and returns the text of its `main.tf`. */
 async function clone(repository: string, { args = [], of = mirror }: { args?: string[]; of?: TestMirror } = {}) {
   count += 1
-  const folder = join(clients.path, `clone${count}`)
-  await promisify(execFile)('git', ['clone', '--quiet', ...args, `https://${HOST}/git/${repository}.git`, folder], {
+  const directory = join(clients.path, `clone${count}`)
+  await promisify(execFile)('git', ['clone', '--quiet', ...args, `https://${HOST}/git/${repository}.git`, directory], {
     env: { ...BASE_ENV, ...(await gitClientEnv(of, clients.path)) },
   })
-  return await readFile(join(folder, 'main.tf'), 'utf8')
+  return await readFile(join(directory, 'main.tf'), 'utf8')
 }
 
-describe.skipIf(!ready)('git clients', () => {
-  test('clone a private repository through the mirror, fifty at once with one fetch at the origin', async () => {
+describe.skipIf(!ready)('cloning through the mirror', () => {
+  test('fifty concurrent clones of a private repository cause one fetch from the origin', async () => {
     const texts = await Promise.all(Array.from({ length: 50 }, () => clone('acme/net')))
     expect(new Set(texts)).toEqual(new Set(['# one\n']))
     expect(origin.gitFetches).toBe(1)
     expect(mirror.logText).not.toContain('planted')
   })
 
-  test('get new commits of a branch, but release tags as they were first seen', async () => {
+  test('clones get new commits of a branch, but release tags stay at their first commit', async () => {
     await clone('acme/net')
     await net.commit({ 'main.tf': '# two\n' }, { tag: 'latest' })
     net.git('tag', '--force', 'v1.0.0')
@@ -101,7 +101,7 @@ describe.skipIf(!ready)('git clients', () => {
     expect(moved).toEqual([expect.objectContaining({ tag: 'v1.0.0', held: first, offered: expect.any(String) })])
   })
 
-  test('get a moved release tag only after an operator accepted it', async () => {
+  test('a moved release tag is served only after an operator accepts it', async () => {
     await using moved = await GitRepository.make()
     const before = await moved.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/moved', { path: moved.path })
@@ -111,29 +111,29 @@ describe.skipIf(!ready)('git clients', () => {
     const address = `git::https://${HOST}/git/acme/moved`
     const refresh = (accept: boolean) =>
       askAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: 'v1.0.0', accept } })
-    const refused = await refresh(false)
-    expect([refused.status, refused.json.code, refused.json.outcome]).toEqual([409, 'ACCEPT_REQUIRED', 'changed'])
-    expect(refused.json.error).toContain(`${before} is cached, ${after} is offered`)
+    const rejected = await refresh(false)
+    expect([rejected.status, rejected.json.code, rejected.json.outcome]).toEqual([409, 'ACCEPT_REQUIRED', 'changed'])
+    expect(rejected.json.error).toContain(`${before} is cached, ${after} is offered`)
     expect(await clone('acme/moved', { args: ['--branch=v1.0.0'] })).toBe('# before\n')
     expect((await refresh(true)).json).toMatchObject({ address, outcome: 'replaced', added: [`commit ${after}`] })
     expect(await clone('acme/moved', { args: ['--branch=v1.0.0'] })).toBe('# after\n')
     expect((await refresh(true)).json.outcome).toBe('unchanged')
   })
 
-  test('get what is cached while the origin is down', async () => {
+  test('a cached repository can be cloned while the origin is down', async () => {
     await clone('acme/net')
     clock.advance(11_000)
     using _down = origin.fault({ kind: 'git' }, { status: 503 })
     expect(await clone('acme/net')).toMatch(/^# /)
   })
 
-  test('are told why a repository is not served, and nothing is fetched then', async () => {
+  test('cloning an excluded or missing repository fails with a reason, and an excluded one is not fetched', async () => {
     await expect(clone('other/net')).rejects.toThrow(/does not serve registry\.example\.test\/git\/other\/net/)
     await expect(clone('acme/nothing')).rejects.toThrow(/acme\/nothing/)
     expect(origin.requests.filter(({ repository }) => repository === 'other/net')).toEqual([])
   })
 
-  test('follow a renamed repository only to one that is included', async () => {
+  test('the mirror follows a repository rename only if the new name is included', async () => {
     const to = (name: string): string => `https://${HOST}/git/${name}.git/info/refs?service=git-upload-pack`
     using _renamed = origin.fault({ kind: 'git', repository: 'acme/old' }, { redirect: to('acme/net') })
     expect(await clone('acme/old')).toMatch(/^# /)
@@ -141,7 +141,7 @@ describe.skipIf(!ready)('git clients', () => {
     await expect(clone('acme/gone')).rejects.toThrow(/renamed, and .* does not allow its new name/)
   })
 
-  test('cannot push, nor read plain files', async () => {
+  test('the mirror rejects git pushes and requests for raw repository files', async () => {
     const path = `/git/${HOST}/git/acme/net.git`
     expect((await mirror.ask(`${path}/info/refs?service=git-receive-pack`)).status).toBe(405)
     expect((await mirror.ask(`${path}/info/refs`)).status).toBe(405)
@@ -162,12 +162,12 @@ describe.skipIf(!ready)('git clients', () => {
       await gitClientEnv(mirror, clients.path),
     )
     await init(workspace, mirror)
-    const folders = await installedModules(workspace)
-    expect(await readFile(join(folders.net ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
-    expect(await readFile(join(folders.ssh ?? '', 'main.tf'), 'utf8')).toBe('# one\n')
+    const directories = await installedModules(workspace)
+    expect(await readFile(join(directories.net ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
+    expect(await readFile(join(directories.ssh ?? '', 'main.tf'), 'utf8')).toBe('# one\n')
   })
 
-  test('get a whole repository after the mirror was killed in the middle of a fetch', async () => {
+  test('a clone is complete after the mirror was killed in the middle of a fetch', async () => {
     await using killed = await spawnMirror({ origin, config: settings() })
     {
       using _hangs = origin.fault({ kind: 'git', method: 'POST' }, { hang: true })
@@ -177,9 +177,9 @@ describe.skipIf(!ready)('git clients', () => {
       expect(await cut).toBe('cut')
     }
     await killed.start()
-    await expect.poll(() => filesOf(killed)).toEqual({ copies: [], unfinished: [] })
+    await expect.poll(() => listStoredFiles(killed)).toEqual({ copies: [], unfinished: [] })
     expect(await clone('acme/net', { of: killed })).toMatch(/^# /)
-    // What a killed git leaves in a copy that is there.
+    // The files that a killed git leaves in an existing repository.
     const copy = join(killed.dataDir, 'git', HOST, 'git/acme/net.git')
     const leftovers = ['packed-refs.lock', 'packed-refs.new', `objects/pack/pack-${'1'.repeat(40)}.keep`]
     for (const file of leftovers) await writeFile(join(copy, file), '')
@@ -190,7 +190,7 @@ describe.skipIf(!ready)('git clients', () => {
     expect(leftovers.filter((file) => existsSync(join(copy, file)))).toEqual([])
   })
 
-  test('leave nothing of failed fetches in a repository that is cached', async () => {
+  test('a failed fetch leaves no temporary or lock files in a cached repository', async () => {
     await using busy = await GitRepository.make()
     await busy.commit({ 'main.tf': '# one\n' })
     origin.serveGit('acme/busy', { path: busy.path })
@@ -198,11 +198,11 @@ describe.skipIf(!ready)('git clients', () => {
     const files = Array.from({ length: 150 }, (_, index) => [`${index}.txt`, randomBytes(2_000).toString('hex')])
     await busy.commit({ 'main.tf': '# two\n', ...Object.fromEntries(files) })
     const copy = join(mirror.dataDir, 'git', HOST, 'git/acme/busy.git')
-    // As a git that was killed leaves it.
+    // A leftover of a killed git.
     await writeFile(join(copy, 'objects/pack/tmp_pack_killed'), '')
     clock.advance(11_000)
     {
-      // The first one lists the refs.
+      // The first POST lists the refs.
       using torn = origin.fault({ kind: 'git', method: 'POST', after: 1 }, { torn: 0.5 })
       expect(await clone('acme/busy')).toBe('# one\n')
       expect(torn.struck).toBe(1)
@@ -212,7 +212,7 @@ describe.skipIf(!ready)('git clients', () => {
     expect(await clone('acme/busy')).toBe('# two\n')
   })
 
-  test('get a repository whose cached copy was damaged, at the latest with the second try', async () => {
+  test('a damaged cached repository is repaired by the second clone attempt at the latest', async () => {
     await using damaged = await GitRepository.make()
     await damaged.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
     origin.serveGit('acme/damaged', { path: damaged.path })
@@ -232,13 +232,13 @@ describe.skipIf(!ready)('git clients', () => {
     await chmod(spoiled, 0o644)
     await using file = await open(spoiled, 'r+')
     await file.write('XXXXXXXXXXXXXXXX', Number(offset) + 8)
-    // Until the next update, the same request is answered from memory.
+    // Until the next update, the same request is served from memory.
     clock.advance(11_000)
     await expect(clone('acme/damaged', shallow)).rejects.toThrow(/corrupt/)
     expect(await clone('acme/damaged', shallow)).toBe('# whole\n')
   })
 
-  test('get a whole repository soon after its cached pack was damaged where only clients notice it', async () => {
+  test('a damaged pack that only clients would notice is repaired soon after a restart', async () => {
     await using restarted = await spawnMirror({ origin, config: settings() })
     await using rotten = await GitRepository.make()
     await rotten.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
@@ -258,7 +258,7 @@ describe.skipIf(!ready)('git clients', () => {
       .toBe('# whole\n')
   })
 
-  test('get no repository that is too large or has dangerous files, and nothing is left of it', async () => {
+  test('a repository that is too large or has dangerous files is rejected and leaves no files', async () => {
     await using strict = await start({ archives: { maxArchiveSize: '20kB' } })
     await using large = await GitRepository.make()
     await large.commit({ 'main.tf': randomBytes(100_000).toString('hex') })
@@ -271,10 +271,10 @@ describe.skipIf(!ready)('git clients', () => {
     evil.git('update-ref', 'refs/heads/main', evil.git('commit-tree', '-m', 'evil', tree))
     origin.serveGit('acme/evil', { path: evil.path })
     await expect(clone('acme/evil', { of: strict })).rejects.toThrow(/hasDotgit/)
-    await expect.poll(() => filesOf(strict)).toEqual({ copies: [], unfinished: [] })
+    await expect.poll(() => listStoredFiles(strict)).toEqual({ copies: [], unfinished: [] })
   })
 
-  test('leave no more on the disk than archives.maxSize allows', async () => {
+  test('cached repositories are evicted to stay within archives.maxSize', async () => {
     await using small = await start({ archives: { maxSize: '6MB' } })
     // A running clone counts with its temporary files, if it lasts long enough to be measured. So the last two must fit
     // with plenty of room. On the disk, each takes a fifth more than this.
@@ -284,10 +284,10 @@ describe.skipIf(!ready)('git clients', () => {
       origin.serveGit(`acme/${name}`, { path: repository.path })
       expect(await clone(`acme/${name}`, { of: small })).toBe(`# ${name}\n`)
     }
-    await expect.poll(async () => (await filesOf(small)).copies.sort()).toEqual(['three.git', 'two.git'])
+    await expect.poll(async () => (await listStoredFiles(small)).copies.sort()).toEqual(['three.git', 'two.git'])
   })
 
-  test('get nothing unless the configuration names a git host', async () => {
+  test('the git routes are disabled unless a git host is configured', async () => {
     await using plain = await start({ git: {} })
     expect((await plain.ask(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status).toBe(404)
     expect((await plain.ask(`/git/${HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status).toBe(405)

@@ -27,34 +27,34 @@ const [terragrunt] = findPrograms('terragrunt')
 const CHAIN = { outer: { source: `${itemOf('outer')}.git//stack?ref=v2.0.0` } }
 const END_OF_CHAIN = { 'outer.inner.registry.leaf': '# one' }
 
-let stage: GitStage
+let testbed: GitStage
 let commit: string
 
 beforeAll(async () => {
   if (!ready) return
-  stage = await GitStage.open()
-  const leaf = await stage.publish('leaf')
+  testbed = await GitStage.open()
+  const leaf = await testbed.publish('leaf')
   commit = leaf.git('rev-parse', 'HEAD')
   leaf.git('branch', 'old')
   await leaf.commit({ 'main.tf': '# two' })
   const bySsh = `git::ssh://git@${HOST}/git/acme/leaf.git?ref=v1.0.0`
-  await stage.publish('registered', { 'main.tf': moduleCalls({ leaf: { source: bySsh } }) })
-  stage.origin.publishModule({
+  await testbed.publish('registered', { 'main.tf': moduleCalls({ leaf: { source: bySsh } }) })
+  testbed.origin.publishModule({
     module: 'acme/net/aws',
     version: '1.0.0',
     location: `${itemOf('registered')}.git?ref=v1.0.0`,
   })
-  await stage.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+  await testbed.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
   await publishOuter()
 })
-afterAll(() => stage?.[Symbol.asyncDispose]())
+afterAll(() => testbed?.[Symbol.asyncDispose]())
 
 async function publishOuter(): Promise<void> {
   const registry = { source: `${HOST}/acme/net/aws`, version: '1.0.0' }
-  const inner = await stage.publish('inner', { 'part/main.tf': moduleCalls({ registry }) })
-  const scripts = await stage.publish('scripts')
+  const inner = await testbed.publish('inner', { 'part/main.tf': moduleCalls({ registry }) })
+  const scripts = await testbed.publish('scripts')
   const uncalled = moduleCalls({ none: { source: itemOf('none') } })
-  const outer = await stage.publish('outer', {
+  const outer = await testbed.publish('outer', {
     'main.tf': uncalled,
     'versions.tf': `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\n`,
     'stack/main.tf': moduleCalls({ inner: { source: '../inner/part' } }),
@@ -68,32 +68,32 @@ async function publishOuter(): Promise<void> {
   await outer.commit({ 'stack/main.tf': uncalled })
 }
 
-function closeNetwork(mirror: TestMirror): Promise<LoneNetwork> {
-  const originPort = Number(stage.origin.address.split(':').at(-1))
-  return openLoneNetwork(stage.newPath(), Number(new URL(mirror.url).port), originPort)
+function isolateNetwork(mirror: TestMirror): Promise<LoneNetwork> {
+  const originPort = Number(testbed.origin.address.split(':').at(-1))
+  return openLoneNetwork(testbed.newPath(), Number(new URL(mirror.url).port), originPort)
 }
 
 /** Runs `init` in a network that has only the mirror. Returns `main.tf` of each module. */
 async function install(mirror: TestMirror, calls: Record<string, ModuleCall>): Promise<Record<string, string>> {
-  await using network = await closeNetwork(mirror)
+  await using network = await isolateNetwork(mirror)
   await using workspace = await createWorkspace({
     providers: {},
     caPem: mirror.caPem,
     cliConfig: recommendedConfig(localUrl(mirror)),
-    env: await gitClientEnv(mirror, stage.folder.path),
+    env: await gitClientEnv(mirror, testbed.folder.path),
     runner: network.runner,
   })
   await writeFile(join(workspace.dir, 'main.tf'), moduleCalls(calls))
   await init(workspace, mirror)
   expect(await workspace.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   const texts: Record<string, string> = {}
-  for (const [name, folder] of Object.entries(await installedModules(workspace)))
-    texts[name] = await readFile(join(folder, 'main.tf'), 'utf8')
+  for (const [name, directory] of Object.entries(await installedModules(workspace)))
+    texts[name] = await readFile(join(directory, 'main.tf'), 'utf8')
   return texts
 }
 
-describe.skipIf(!ready)('a network with no way out but the mirror', () => {
-  test('installs a provider and modules by every form of source, cold and then sealed', async () => {
+describe.skipIf(!ready)('a client that can reach only the mirror', () => {
+  test('installs a provider and modules with every form of git source, from a cold and then a sealed mirror', async () => {
     const url = `${itemOf('leaf')}.git`
     const forms = {
       head: { source: url },
@@ -104,64 +104,73 @@ describe.skipIf(!ready)('a network with no way out but the mirror', () => {
       scp: { source: `git@${HOST}:git/acme/leaf.git?ref=old` },
     }
     const expected = { ...Object.fromEntries(Object.keys(forms).map((name) => [name, '# one'])), head: '# two' }
-    const folder = stage.newPath()
+    const directory = testbed.newPath()
     {
-      await using online = await startMirror({ ...stage.options(), folder })
+      await using online = await startMirror({ ...testbed.options(), folder: directory })
       expect(await install(online, { ...CHAIN, ...forms })).toMatchObject({ ...END_OF_CHAIN, ...expected })
     }
     if (isRepetition) return
-    stage.origin.reset()
-    await using sealed = await startMirror({ ...stage.options({ mode: 'sealed' }), folder })
+    testbed.origin.reset()
+    await using sealed = await startMirror({ ...testbed.options({ mode: 'sealed' }), folder: directory })
     expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
-    expect(stage.origin.connections).toBe(0)
+    expect(testbed.origin.connections).toBe(0)
   })
 
-  test.skipIf(isRepetition)('installs everything after warm, export and import', async () => {
-    await using outside = await stage.start()
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const [folder, file] = [stage.newPath(), stage.newPath()]
-    await mkdir(folder)
-    await writeFile(join(folder, 'main.tf'), moduleCalls(CHAIN))
-    const warm = (...args: string[]) => operate(outside, 'warm', '--platform', CURRENT_PLATFORM, ...args)
-    const plan = async (source: string) => JSON.parse((await warm(source, '--dry-run', '--json')).stdout).items
-    expect(await plan(folder)).toMatchObject([{ item: itemOf('outer'), outcome: 'fetch' }])
-    const warmed = await warm(folder, '--pin', 'site')
-    expect(warmed.code, warmed.stdout + warmed.stderr).toBe(0)
-    expect(await plan(folder)).toMatchObject(Array(6).fill({ outcome: 'held' }))
-    expect(await plan(itemOf('leaf').replace('acme', 'other'))).toMatchObject([{ outcome: 'refused' }])
-    expect((await warm(itemOf('leaf'), 'v9')).stdout).toContain('has no tag, branch or commit "v9"')
-    expect((await warm(`${itemOf('leaf')}//typo`)).stdout).toContain('has no directory "typo"')
-    expect((await operate(outside, 'export', file, '--pins', 'site')).stdout).toContain('exported 6 items')
-    expect((await operate(sealed, 'import', file)).code).toBe(0)
-    expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
-  })
+  test.skipIf(isRepetition)(
+    'installs nested git and registry modules from a sealed mirror after warm, export and import',
+    async () => {
+      await using outside = await testbed.start()
+      await using sealed = await testbed.start({ mode: 'sealed' })
+      const [directory, file] = [testbed.newPath(), testbed.newPath()]
+      await mkdir(directory)
+      await writeFile(join(directory, 'main.tf'), moduleCalls(CHAIN))
+      const warm = (...args: string[]) => operate(outside, 'warm', '--platform', CURRENT_PLATFORM, ...args)
+      const plan = async (source: string) => JSON.parse((await warm(source, '--dry-run', '--json')).stdout).items
+      expect(await plan(directory)).toMatchObject([{ item: itemOf('outer'), outcome: 'fetch' }])
+      const warmed = await warm(directory, '--pin', 'site')
+      expect(warmed.code, warmed.stdout + warmed.stderr).toBe(0)
+      expect(await plan(directory)).toMatchObject(Array(6).fill({ outcome: 'held' }))
+      expect(await plan(itemOf('leaf').replace('acme', 'other'))).toMatchObject([{ outcome: 'refused' }])
+      expect((await warm(itemOf('leaf'), 'v9')).stdout).toContain('has no tag, branch or commit "v9"')
+      expect((await warm(`${itemOf('leaf')}//typo`)).stdout).toContain('has no directory "typo"')
+      expect((await operate(outside, 'export', file, '--pins', 'site')).stdout).toContain('exported 6 items')
+      expect((await operate(sealed, 'import', file)).code).toBe(0)
+      expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
+    },
+  )
 
-  test.skipIf(isRepetition)('is not covered by warm if a module has files in Git LFS', async () => {
-    const large = await stage.publish('large', { '.gitattributes': '*.zip filter=lfs\n' })
-    await large.commit({ 'code.zip': `version https://git-lfs.github.com/spec/v1\noid sha256:${'a'.repeat(64)}\n` })
-    await using mirror = await stage.start()
-    expect((await operate(mirror, 'warm', '--strict', itemOf('large'), 'v1.0.0')).code).toBe(0)
-    const { code, stdout } = await operate(mirror, 'warm', '--strict', itemOf('large'))
-    expect([code, stdout]).toEqual([1, expect.stringContaining('has files in Git LFS, such as code.zip')])
-    const root = stage.newPath()
-    await mkdir(root)
-    await writeFile(join(root, 'main.tf'), `module "a" { source = "${itemOf('large')}.git" }`)
-    const warmRoot = async (...flags: string[]) => (await operate(mirror, 'warm', '--strict', root, ...flags)).code
-    expect([await warmRoot(), await warmRoot('--env', 'GIT_LFS_SKIP_SMUDGE=1')]).toEqual([1, 0])
-  })
+  test.skipIf(isRepetition)(
+    'warm --strict fails for a module with Git LFS files, unless GIT_LFS_SKIP_SMUDGE is set',
+    async () => {
+      const large = await testbed.publish('large', { '.gitattributes': '*.zip filter=lfs\n' })
+      await large.commit({ 'code.zip': `version https://git-lfs.github.com/spec/v1\noid sha256:${'a'.repeat(64)}\n` })
+      await using mirror = await testbed.start()
+      expect((await operate(mirror, 'warm', '--strict', itemOf('large'), 'v1.0.0')).code).toBe(0)
+      const { code, stdout } = await operate(mirror, 'warm', '--strict', itemOf('large'))
+      expect([code, stdout]).toEqual([1, expect.stringContaining('has files in Git LFS, such as code.zip')])
+      const root = testbed.newPath()
+      await mkdir(root)
+      await writeFile(join(root, 'main.tf'), `module "a" { source = "${itemOf('large')}.git" }`)
+      const warmRoot = async (...flags: string[]) => (await operate(mirror, 'warm', '--strict', root, ...flags)).code
+      expect([await warmRoot(), await warmRoot('--env', 'GIT_LFS_SKIP_SMUDGE=1')]).toEqual([1, 0])
+    },
+  )
 
-  test.skipIf(isRepetition || terragrunt === undefined)('gives Terragrunt its source', async () => {
-    await using mirror = await stage.start()
-    await using network = await closeNetwork(mirror)
-    const script = `export TG_TF_PATH="$1"; shift; exec '${terragrunt}' run --non-interactive -- "$@"`
-    const runner = [...network.runner, 'bash', '-euc', script, 'job']
-    const env = await gitClientEnv(mirror, stage.folder.path)
-    await using workspace = await createWorkspace({ providers: {}, cliConfig: '', env, runner })
-    await writeFile(
-      join(workspace.dir, 'terragrunt.hcl'),
-      `terraform {\n  source = "${itemOf('leaf')}.git?ref=v1.0.0"\n}\n`,
-    )
-    await init(workspace, mirror)
-    expect((await operate(mirror, 'list', '--repositories')).stdout).toContain(itemOf('leaf'))
-  })
+  test.skipIf(isRepetition || terragrunt === undefined)(
+    'Terragrunt fetches its git source through the mirror',
+    async () => {
+      await using mirror = await testbed.start()
+      await using network = await isolateNetwork(mirror)
+      const script = `export TG_TF_PATH="$1"; shift; exec '${terragrunt}' run --non-interactive -- "$@"`
+      const runner = [...network.runner, 'bash', '-euc', script, 'job']
+      const env = await gitClientEnv(mirror, testbed.folder.path)
+      await using workspace = await createWorkspace({ providers: {}, cliConfig: '', env, runner })
+      await writeFile(
+        join(workspace.dir, 'terragrunt.hcl'),
+        `terraform {\n  source = "${itemOf('leaf')}.git?ref=v1.0.0"\n}\n`,
+      )
+      await init(workspace, mirror)
+      expect((await operate(mirror, 'list', '--repositories')).stdout).toContain(itemOf('leaf'))
+    },
+  )
 })

@@ -9,16 +9,16 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 
 const ready = gitHttpBackend() !== undefined
-let stage: GitStage
+let testbed: GitStage
 let mirror: TestMirror
 
 beforeAll(async () => {
-  stage = await GitStage.open()
-  mirror = await stage.start()
+  testbed = await GitStage.open()
+  mirror = await testbed.start()
 })
 afterAll(async () => {
   await mirror[Symbol.asyncDispose]()
-  await stage[Symbol.asyncDispose]()
+  await testbed[Symbol.asyncDispose]()
 })
 
 /** The output of a command that must succeed. */
@@ -28,10 +28,10 @@ async function run(...args: string[]): Promise<string> {
   return stdout
 }
 
-describe.skipIf(!ready)('a git repository', () => {
-  test('is one item in list, show and stats, also after a restart', async () => {
-    for (const name of ['net', 'network']) await stage.publish(name)
-    for (const name of ['net', 'net', 'network']) await stage.clone(mirror, name)
+describe.skipIf(!ready)('operator commands for git repositories', () => {
+  test('list, show and stats treat a repository as one item, also after a restart', async () => {
+    for (const name of ['net', 'network']) await testbed.publish(name)
+    for (const name of ['net', 'net', 'network']) await testbed.clone(mirror, name)
     await mirror.restart()
     const list = async (...args: string[]) =>
       JSON.parse(await run('list', '--repositories', 'acme/NET', '--json', ...args))
@@ -46,15 +46,15 @@ describe.skipIf(!ready)('a git repository', () => {
       count: 2,
       bytes: items[0].size + rest.items[0].size,
     })
-    expect(await run('export', stage.newPath(), itemOf('net'))).toContain('exported 1 item,')
+    expect(await run('export', testbed.newPath(), itemOf('net'))).toContain('exported 1 item,')
     expect((await operate(mirror, 'show', itemOf('none'))).code).toBe(1)
   })
 
-  test('with a moved tag has both commits in refresh, show and explain', async () => {
-    const repository = await stage.publish('moved')
+  test('refresh, show and explain report both the cached and the new commit of a moved tag', async () => {
+    const repository = await testbed.publish('moved')
     const item = itemOf('moved')
     expect(await run('explain', item)).toContain(`${item} is not cached`)
-    await stage.clone(mirror, 'moved')
+    await testbed.clone(mirror, 'moved')
     const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]
     const both = `${first} is cached, ${second} is offered`
     expect(await operate(mirror, 'refresh', item, 'v1.0.0')).toMatchObject({
@@ -63,21 +63,21 @@ describe.skipIf(!ready)('a git repository', () => {
     })
     expect(await run('show', item)).toContain(both)
     expect((await operate(mirror, 'show', item.replace('git::', ''))).stderr).toContain('a git repository is git::')
-    stage.origin.reset()
+    testbed.origin.reset()
     expect(await run('explain', `${item}.git?ref=v1.0.0`)).toContain(`to ${second}. Clients still get ${first}`)
     expect(await run('explain', item, 'main')).toContain(`Clients get commit ${second}`)
     expect(await run('explain', item, 'v9')).toContain('No such tag, branch or commit')
     expect(await run('explain', item.replace('acme', 'other'))).toContain('is hidden')
-    expect(stage.origin.requests).toEqual([])
+    expect(testbed.origin.requests).toEqual([])
   })
 
-  test('is purged unless it is pinned, and its tags stay frozen until they are forgotten', async () => {
-    const repository = await stage.publish('purged')
+  test('purge removes a repository unless it is pinned, and its tags stay frozen without --forget', async () => {
+    const repository = await testbed.publish('purged')
     const item = itemOf('purged')
-    await stage.clone(mirror, 'purged')
+    await testbed.clone(mirror, 'purged')
     await moveRelease(repository)
     expect(await run('pin', 'set', 'kept', item)).toContain('1 cached')
-    expect(await run('export', stage.newPath(), '--pins=kept')).toContain('exported 1 item,')
+    expect(await run('export', testbed.newPath(), '--pins=kept')).toContain('exported 1 item,')
     expect(await operate(mirror, 'purge', item, '--yes')).toMatchObject({
       code: 1,
       stdout: expect.stringContaining('1 kept'),
@@ -86,14 +86,14 @@ describe.skipIf(!ready)('a git repository', () => {
     expect((await operate(mirror, 'purge', item, 'v1.0.0', '--yes')).code).toBe(2)
     expect(await run('purge', item, '--yes')).toContain(`removed  ${item}`)
     expect(await run('list', '--repositories')).not.toContain(item)
-    expect(await stage.clone(mirror, 'purged', 'v1.0.0')).toBe('# one')
+    expect(await testbed.clone(mirror, 'purged', 'v1.0.0')).toBe('# one')
     await run('purge', item, '--yes', '--forget')
-    expect(await stage.clone(mirror, 'purged', 'v1.0.0')).toBe('# moved')
+    expect(await testbed.clone(mirror, 'purged', 'v1.0.0')).toBe('# moved')
   })
 
-  test('is verified, and cloned again if it is damaged', async () => {
-    await stage.publish('damaged')
-    await stage.clone(mirror, 'damaged')
+  test('verify detects a damaged repository and clones it again', async () => {
+    await testbed.publish('damaged')
+    await testbed.clone(mirror, 'damaged')
     // Ends the check that follows a clone.
     await mirror.restart()
     await damage(mirror, 'damaged')
@@ -101,119 +101,119 @@ describe.skipIf(!ready)('a git repository', () => {
     expect(found).toMatchObject({ code: 1, stdout: expect.stringContaining('its files were damaged') })
     await run('verify')
     await run('verify', 'git::', '--no-repair')
-    expect(await stage.clone(mirror, 'damaged')).toBe('# one')
+    expect(await testbed.clone(mirror, 'damaged')).toBe('# one')
   })
 })
 
 test.skipIf(!ready)('warm says that a repository is outside `include`', async () => {
-  await using limited = await stage.start()
+  await using limited = await testbed.start()
   const { stdout, stderr } = await operate(limited, 'warm', itemOf('net').replace('/acme/', '/other/'))
   expect(stdout + stderr).toContain('no `include` in the `git`')
 })
 
 test.skipIf(!ready)('warm pins a repository that is cached in another letter case', async () => {
-  await stage.publish('spelled')
+  await testbed.publish('spelled')
   await run('warm', itemOf('spelled'))
   await run('warm', itemOf('Spelled'), '--pin', 'spelled')
-  expect(await run('export', stage.newPath(), '--pins=spelled')).toContain('exported 1 item,')
+  expect(await run('export', testbed.newPath(), '--pins=spelled')).toContain('exported 1 item,')
 })
 
-describe.skipIf(!ready)('a sealed mirror', () => {
-  async function exportOf(name: string): Promise<string> {
-    const file = stage.newPath()
+describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
+  async function exportRepository(name: string): Promise<string> {
+    const file = testbed.newPath()
     await run('warm', itemOf(name))
     await run('export', file, itemOf(name))
     return file
   }
 
-  async function take(sealed: TestMirror, file: string): Promise<string> {
+  async function importFile(sealed: TestMirror, file: string): Promise<string> {
     const [{ outcome, code }] = JSON.parse((await operate(sealed, 'import', file, '--json')).stdout).items
     return code ?? outcome
   }
 
-  test('serves its repositories after a restore that dropped empty directories', async () => {
-    await stage.publish('restored')
-    await using sealed = await startMirror(stage.options({ mode: 'sealed' }))
-    await take(sealed, await exportOf('restored'))
+  test('a sealed mirror serves its repositories after a restore that dropped empty directories', async () => {
+    await testbed.publish('restored')
+    await using sealed = await startMirror(testbed.options({ mode: 'sealed' }))
+    await importFile(sealed, await exportRepository('restored'))
     await sealed.stop()
     execFileSync('find', [sealed.dataDir, '-type', 'd', '-empty', '-delete'])
     await sealed.start()
-    expect(await stage.clone(sealed, 'restored')).toBe('# one')
+    expect(await testbed.clone(sealed, 'restored')).toBe('# one')
     expect(await operate(sealed, 'verify')).toMatchObject({ code: 0 })
   })
 
   /** An export with any bytes in place of a bundle. */
-  async function forge(address: string, bytes: Buffer, digest = sha256(bytes)): Promise<string> {
+  async function forgeExport(address: string, bytes: Buffer, digest = sha256(bytes)): Promise<string> {
     async function* entries() {
       yield { kind: 'record', key: ['git-bundles', 'any'], document: { format: 1, address, digest } } as const
       yield { kind: 'blob', digest, size: bytes.length, bytes: [bytes] } as const
     }
-    const file = stage.newPath()
+    const file = testbed.newPath()
     await writeFile(file, packDirectory(entries()))
     return file
   }
 
-  test('serves imported repositories; no export moves a release tag, and an older one moves no branch', async () => {
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const repository = await stage.publish('carried')
+  test('an import never moves a release tag, and an older export never moves a branch', async () => {
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const repository = await testbed.publish('carried')
     repository.git('checkout', '--quiet', '-b', 'trunk')
-    const old = await exportOf('carried')
-    expect(await take(sealed, old)).toBe('done')
+    const old = await exportRepository('carried')
+    expect(await importFile(sealed, old)).toBe('done')
     await repository.commit({ 'main.tf': '# two' }, { tag: 'v2.0.0' })
     const since = new Date().toISOString()
-    expect((await operate(mirror, 'export', stage.newPath(), '--since', since)).code).toBe(1)
-    const recent = await exportOf('carried')
-    expect(await run('export', stage.newPath(), '--since', since)).toContain('exported 1 item,')
-    expect([await take(sealed, recent), await take(sealed, old)]).toEqual(['done', 'held'])
+    expect((await operate(mirror, 'export', testbed.newPath(), '--since', since)).code).toBe(1)
+    const recent = await exportRepository('carried')
+    expect(await run('export', testbed.newPath(), '--since', since)).toContain('exported 1 item,')
+    expect([await importFile(sealed, recent), await importFile(sealed, old)]).toEqual(['done', 'held'])
     expect((await operate(sealed, 'import', old)).stdout).toContain('trunk did not move')
-    expect(await stage.clone(sealed, 'carried')).toBe('# two')
+    expect(await testbed.clone(sealed, 'carried')).toBe('# two')
 
     await damage(sealed, 'carried')
     expect((await operate(sealed, 'verify')).stdout).toContain('import it again')
-    expect(await take(sealed, recent)).toBe('done')
+    expect(await importFile(sealed, recent)).toBe('done')
 
     await moveRelease(repository)
     await run('refresh', itemOf('carried'), 'v1.0.0', '--accept')
-    expect(await take(sealed, await exportOf('carried'))).toBe('RELEASE_CHANGED')
+    expect(await importFile(sealed, await exportRepository('carried'))).toBe('RELEASE_CHANGED')
     expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
-    expect(await stage.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
-    expect(await stage.clone(sealed, 'carried')).toBe('# moved')
+    expect(await testbed.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
+    expect(await testbed.clone(sealed, 'carried')).toBe('# moved')
   })
 
-  test('follows a branch that was rolled back or rebased, whatever the order of the imports', async () => {
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const repository = await stage.publish('rewritten')
+  test('imports follow a branch that was rolled back or rebased, in any import order', async () => {
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const repository = await testbed.publish('rewritten')
     await repository.commit({ 'main.tf': '# bad' })
-    const bad = await exportOf('rewritten')
+    const bad = await exportRepository('rewritten')
     repository.git('reset', '--quiet', '--hard', 'HEAD~')
-    const rolledBack = await exportOf('rewritten')
+    const rolledBack = await exportRepository('rewritten')
     await repository.commit({ 'main.tf': '# rebased' })
-    const rebased = await exportOf('rewritten')
-    for (const file of [bad, rolledBack, bad]) await take(sealed, file)
-    expect(await stage.clone(sealed, 'rewritten')).toBe('# one')
-    for (const file of [rebased, bad]) await take(sealed, file)
-    expect(await stage.clone(sealed, 'rewritten')).toBe('# rebased')
+    const rebased = await exportRepository('rewritten')
+    for (const file of [bad, rolledBack, bad]) await importFile(sealed, file)
+    expect(await testbed.clone(sealed, 'rewritten')).toBe('# one')
+    for (const file of [rebased, bad]) await importFile(sealed, file)
+    expect(await testbed.clone(sealed, 'rewritten')).toBe('# rebased')
   })
 
   test('an older export moves no branch if the clocks of the two mirrors differ', async () => {
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const repository = await stage.publish('skewed')
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const repository = await testbed.publish('skewed')
     const exportAhead = async (content: string, hours: number): Promise<string> => {
       await repository.commit({ 'main.tf': content })
       const now = Date.now
       using _clock = vi.spyOn(Date, 'now').mockImplementation(() => now() + hours * 3_600_000)
-      return await exportOf('skewed')
+      return await exportRepository('skewed')
     }
     const [old, recent] = [await exportAhead('# old', 1), await exportAhead('# recent', 2)]
-    for (const file of [recent, old]) await take(sealed, file)
-    expect(await stage.clone(sealed, 'skewed')).toBe('# recent')
-    await take(sealed, await exportAhead('# corrected', 0))
-    expect(await stage.clone(sealed, 'skewed')).toBe('# corrected')
+    for (const file of [recent, old]) await importFile(sealed, file)
+    expect(await testbed.clone(sealed, 'skewed')).toBe('# recent')
+    await importFile(sealed, await exportAhead('# corrected', 0))
+    expect(await testbed.clone(sealed, 'skewed')).toBe('# corrected')
   })
 
-  test('gets a warmed commit whose branch was deleted after it was cached', async () => {
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const repository = await stage.publish('squashed')
+  test('an export includes a warmed commit whose branch was deleted after it was cached', async () => {
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const repository = await testbed.publish('squashed')
     repository.git('checkout', '--quiet', '-b', 'feature')
     await repository.commit({ 'main.tf': '# feature' })
     const source = `${itemOf('squashed')}?ref=${repository.git('rev-parse', 'HEAD')}`
@@ -221,40 +221,40 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     await run('warm', '--module', source)
     repository.git('branch', '-D', 'feature')
     await run('warm', '--module', source)
-    await take(sealed, await exportOf('squashed'))
+    await importFile(sealed, await exportRepository('squashed'))
     expect(await operate(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
   })
 
-  test('a default branch, tag or branch that was replaced stays replaced, whatever the order of the imports', async () => {
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const repository = await stage.publish('rebranded')
+  test('importing an older export does not bring back a replaced default branch, tag or branch', async () => {
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const repository = await testbed.publish('rebranded')
     repository.git('tag', 'stable')
     for (const branch of ['v1', 'fix']) repository.git('branch', branch)
-    const old = await exportOf('rebranded')
+    const old = await exportRepository('rebranded')
     repository.git('tag', '--delete', 'stable')
     repository.git('branch', '--delete', 'v1', 'fix')
     repository.git('branch', '--move', 'trunk')
     await repository.commit({ 'main.tf': '# two' }, { tag: 'v1' })
     for (const branch of ['stable', 'fix/a']) repository.git('branch', branch)
-    await operate(sealed, 'import', old, await exportOf('rebranded'), old)
-    expect(await stage.clone(sealed, 'rebranded')).toBe('# two')
-    for (const ref of ['stable', 'v1', 'fix/a']) expect(await stage.clone(sealed, 'rebranded', ref)).toBe('# two')
+    await operate(sealed, 'import', old, await exportRepository('rebranded'), old)
+    expect(await testbed.clone(sealed, 'rebranded')).toBe('# two')
+    for (const ref of ['stable', 'v1', 'fix/a']) expect(await testbed.clone(sealed, 'rebranded', ref)).toBe('# two')
   })
 
-  test('export --since has a repository whose only change is its default branch', async () => {
-    const repository = await stage.publish('switched')
+  test('export --since includes a repository whose only change is its default branch', async () => {
+    const repository = await testbed.publish('switched')
     repository.git('branch', 'next')
     await run('warm', '--module', itemOf('switched'))
     const since = new Date().toISOString()
     repository.git('checkout', '--quiet', 'next')
     await run('warm', '--module', itemOf('switched'))
-    expect(await run('export', stage.newPath(), '--since', since)).toContain('exported 1 item,')
+    expect(await run('export', testbed.newPath(), '--since', since)).toContain('exported 1 item,')
   })
 
-  test('while its host is down, warm --strict fails for a branch, but not for a release tag', async () => {
-    await stage.publish('unchecked')
+  test('while the git host is down, warm --strict fails for a branch, but not for a release tag', async () => {
+    await testbed.publish('unchecked')
     await run('warm', '--module', itemOf('unchecked'))
-    using _down = stage.origin.fault({ kind: 'git' }, { status: 403 })
+    using _down = testbed.origin.fault({ kind: 'git' }, { status: 403 })
     await run('warm', '--strict', '--module', `${itemOf('unchecked')}?ref=v1.0.0`)
     expect(await operate(mirror, 'warm', '--strict', '--module', itemOf('unchecked'))).toMatchObject({
       code: 1,
@@ -262,11 +262,11 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     })
   })
 
-  test('refuses bundles that are damaged, dangerous, too large or not included, and keeps nothing of them', async () => {
-    await using sealed = await stage.start({ mode: 'sealed', archives: { maxArchiveSize: '20kB' } })
-    const repository = await stage.publish('forged')
+  test('import rejects git bundles that are damaged, dangerous, too large or not included, and stores nothing', async () => {
+    await using sealed = await testbed.start({ mode: 'sealed', archives: { maxArchiveSize: '20kB' } })
+    const repository = await testbed.publish('forged')
     const bundle = (): Promise<Buffer> => {
-      const file = stage.newPath()
+      const file = testbed.newPath()
       repository.git('bundle', 'create', '--quiet', file, '--all')
       return readFile(file)
     }
@@ -275,17 +275,20 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     const tree = String(repository.folder.run('sh', '-c', 'git mktree < entries')).trim()
     repository.git('branch', 'evil', repository.git('commit-tree', '-m', 'evil', tree))
     const item = itemOf('forged')
-    const evil = await forge(item, await bundle())
+    const evil = await forgeExport(item, await bundle())
     expect((await operate(sealed, 'import', evil)).stdout).toContain('hasDotgit')
-    expect(await take(sealed, await forge(item, good.subarray(1), sha256(good)))).toBe('CHECKSUM_MISMATCH')
-    expect(await take(sealed, await forge(item, good.subarray(0, -30)))).toBe('MODULE_INVALID')
-    expect(await take(sealed, await forge(item, Buffer.from(`gitdir: ${repository.path}/.git\n`)))).toBe(
+    expect(await importFile(sealed, await forgeExport(item, good.subarray(1), sha256(good)))).toBe('CHECKSUM_MISMATCH')
+    expect(await importFile(sealed, await forgeExport(item, good.subarray(0, -30)))).toBe('MODULE_INVALID')
+    expect(await importFile(sealed, await forgeExport(item, Buffer.from(`gitdir: ${repository.path}/.git\n`)))).toBe(
       'MODULE_INVALID',
     )
-    expect(await take(sealed, await forge(item, Buffer.alloc(30_000)))).toBe('UPSTREAM_TOO_LARGE')
-    expect(await take(sealed, await forge(item.replace('acme', 'other'), good))).toBe('ORIGIN_NOT_ALLOWED')
+    expect(await importFile(sealed, await forgeExport(item, Buffer.alloc(30_000)))).toBe('UPSTREAM_TOO_LARGE')
+    expect(await importFile(sealed, await forgeExport(item.replace('acme', 'other'), good))).toBe('ORIGIN_NOT_ALLOWED')
     expect(await readdir(sealed.dataDir)).not.toContain('git')
     expect((await readdir(join(sealed.dataDir, 'tmp'))).filter((name) => name.startsWith('work-'))).toEqual([])
-    expect([await take(sealed, await forge(item, good)), await take(sealed, evil)]).toEqual(['done', 'MODULE_INVALID'])
+    expect([await importFile(sealed, await forgeExport(item, good)), await importFile(sealed, evil)]).toEqual([
+      'done',
+      'MODULE_INVALID',
+    ])
   })
 })

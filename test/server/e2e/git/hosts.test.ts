@@ -102,7 +102,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
     expect(await listItems(mirror)).toEqual([`git::https://${HOST}/scm/acme/net`])
   })
 
-  test.runIf(sshServer())('a server that has only ssh is served over https', async () => {
+  test.runIf(sshServer())('a repository on an ssh-only git server is served over https', async () => {
     await using forge = await GitForge.start(HOST)
     await using ssh = await SshHost.start()
     const { path } = await forge.publish([])
@@ -116,22 +116,25 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
     ['bitbucket.org', 'ATCTT-planted', `Basic ${btoa('x-token-auth:ATCTT-planted')}`],
     ['bitbucket.org', 'ATATT-planted', `Basic ${btoa('x-bitbucket-api-token-auth:ATATT-planted')}`],
     [HOST, 'planted', 'Bearer planted'],
-  ])('%s gets the token %s in the form that it requires, and after that no other', async (host, token, login) => {
-    await using forge = await GitForge.start(host)
-    await forge.publish(['acme/net.git'])
-    forge.requiredLogin = login
-    await using mirror = await startMirror(forge.options({}, { token }))
-    expect(await forge.checkOut(mirror, `git@${host}:acme/net.git`)).toBe('# one')
-    forge.logins.length = 0
-    await forge.checkOut(mirror, `git@${host}:acme/net.git`)
-    expect(forge.logins).toEqual([login])
-    expect(mirror.logText).not.toContain('planted')
-  })
+  ])(
+    '%s gets the token %s in the format that it requires, and later requests use only that format',
+    async (host, token, login) => {
+      await using forge = await GitForge.start(host)
+      await forge.publish(['acme/net.git'])
+      forge.requiredLogin = login
+      await using mirror = await startMirror(forge.options({}, { token }))
+      expect(await forge.checkOut(mirror, `git@${host}:acme/net.git`)).toBe('# one')
+      forge.logins.length = 0
+      await forge.checkOut(mirror, `git@${host}:acme/net.git`)
+      expect(forge.logins).toEqual([login])
+      expect(mirror.logText).not.toContain('planted')
+    },
+  )
 })
 
 describe.runIf(gitHttpBackend())('commits on no branch', () => {
   test.each(['refs/pull/7/merge', 'refs/merge-requests/7/head', 'refs/changes/07/107/1'])(
-    '%s is fetched by name and by id, and follows its origin',
+    'the ref %s can be fetched by name and by commit ID, and tracks changes at the origin',
     async (ref) => {
       await using forge = await GitForge.start(HOST)
       const repository = await forge.publish(['acme/net.git'])
@@ -146,7 +149,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
     },
   )
 
-  test('github.com is asked for a commit that it does not list, which may be in a fork, only if that is configured', async () => {
+  test('unlisted github.com commits, which may be from a fork, are fetched only with commitsById: any', async () => {
     await using forge = await GitForge.start('github.com')
     const repository = await forge.publish(['acme/net.git'])
     const pull = await commitOnNoBranch(repository, '# pull', 'refs/pull/7/head')
@@ -159,7 +162,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
     expect(await checkOut(fork)).toBe('# fork')
   })
 
-  test('jobs that want different commits at once all get them', async () => {
+  test('concurrent fetches of different commits all succeed', async () => {
     await using forge = await GitForge.start(HOST)
     const repository = await forge.publish(['acme/net.git'])
     const texts = ['# a', '# b', '# c', '# d']
@@ -169,7 +172,7 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
     expect(await Promise.all(commits.map((ref) => forge.checkOut(mirror, URL, { ref })))).toEqual(texts)
   })
 
-  test('warm fetches one, and an export carries it to a sealed mirror', async () => {
+  test('warm fetches a commit that is on no branch, and an export carries it to a sealed mirror', async () => {
     await using forge = await GitForge.start(HOST)
     const ref = await commitOnNoBranch(await forge.publish(['acme/net.git']), '# loose')
     await using online = await startMirror(forge.options())
@@ -185,8 +188,8 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
   })
 })
 
-describe.runIf(gitHttpBackend())('spellings that differ in case', () => {
-  test('share the first copy, its pins, and after a purge its release tags', async () => {
+describe.runIf(gitHttpBackend())('repository names that differ in case', () => {
+  test('case variants of a repository name share one copy, its pins, and its frozen tags after a purge', async () => {
     await using forge = await GitForge.start(HOST)
     const repository = await forge.publish(['Acme/Net.git', 'acme/net.git'])
     await using mirror = await startMirror(forge.options({ include: ['acme/*'] }))
@@ -203,7 +206,7 @@ describe.runIf(gitHttpBackend())('spellings that differ in case', () => {
     expect(await forge.checkOut(mirror, URL)).toBe('# moved')
   })
 
-  test('are separate at a case-sensitive host, and stay so once both are stored', async () => {
+  test('case variants are separate repositories on a case-sensitive host, and stay so once both are cached', async () => {
     await using forge = await GitForge.start(HOST)
     await forge.publish(['acme/net.git'], '# lower')
     await forge.publish(['acme/NET.git'], '# upper')

@@ -21,7 +21,7 @@ beforeAll(async () => {
   if (!ready) return
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  // Leads every host to the test origin.
+  // Routes every host to the test origin.
   proxy = opened.use(await startProxy(origin.port))
   const net = opened.use(await GitRepository.make())
   await net.commit(FILES, { tag: 'v1.0.0' })
@@ -53,19 +53,19 @@ async function fetchNet(): Promise<Record<string, string>> {
 
 /** The `Authorization` headers that a host got from git. */
 function loginsAt(host: string): Set<string | undefined> {
-  const asked = origin.requests.filter((request) => request.kind === 'git' && request.host === host)
-  return new Set(asked.map(({ headers }) => headers.authorization))
+  const requests = origin.requests.filter((request) => request.kind === 'git' && request.host === host)
+  return new Set(requests.map(({ headers }) => headers.authorization))
 }
 
 const login = `Basic ${btoa('x-access-token:planted')}`
 
-describe.skipIf(!ready)('git', () => {
-  test('sends the configured token with every request, also for public repositories', async () => {
+describe.skipIf(!ready)("the mirror's git requests to origins", () => {
+  test('git sends the configured token with every request, even for public repositories', async () => {
     expect(await fetchNet()).toEqual(FILES)
     expect(loginsAt(FORGE)).toEqual(new Set([login]))
   })
 
-  test('follows a redirect to another host without the token', async () => {
+  test('git follows a redirect to another host without sending the token', async () => {
     const redirect = `https://${OTHER}/git/acme/net.git/info/refs?service=git-upload-pack`
     using _away = origin.fault({ kind: 'git', host: FORGE }, { redirect })
     expect(await fetchNet()).toEqual(FILES)
@@ -73,20 +73,20 @@ describe.skipIf(!ready)('git', () => {
     expect(loginsAt(FORGE)).toContain(login)
   })
 
-  test('fetches a public repository although the token is out of date', async () => {
-    using refused = origin.fault(
+  test('git fetches a public repository even if the configured token is rejected', async () => {
+    using rejected = origin.fault(
       { kind: 'git', when: ({ headers }) => headers.authorization !== undefined },
       { status: 401 },
     )
     expect(await fetchNet()).toEqual(FILES)
-    expect(refused.struck).toBeGreaterThan(0)
+    expect(rejected.struck).toBeGreaterThan(0)
   })
 
   test.each([
     ['status 429', { status: 429 }],
-    ['the message of GitHub', { contentType: 'application/x-git-upload-pack-advertisement', body: githubLimit() }],
-  ])('waits for the end of a rate limit that a host states by %s', async (_, answer) => {
-    using limit = origin.fault({ kind: 'git', times: 2 }, answer)
+    ["GitHub's error message", { contentType: 'application/x-git-upload-pack-advertisement', body: githubLimit() }],
+  ])('git waits out a rate limit that the host signals with %s', async (_, response) => {
+    using limit = origin.fault({ kind: 'git', times: 2 }, response)
     expect(await fetchNet()).toEqual(FILES)
     expect(limit.struck).toBe(2)
   })

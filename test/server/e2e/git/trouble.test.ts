@@ -18,29 +18,29 @@ import { BASE_ENV } from '../../../programs.ts'
 import { as, tokenEntry, tokenOf } from '../../access/two-teams.ts'
 
 const ready = gitHttpBackend() !== undefined
-/** With a clock that stands still, answers of the origin stay fresh. */
+/** With a stopped clock, the origin's responses never expire. */
 const STARTED = Date.now()
-let stage: GitStage
+let testbed: GitStage
 let mirror: TestMirror
 
 beforeAll(async () => {
-  stage = await GitStage.open()
-  mirror = await stage.start()
+  testbed = await GitStage.open()
+  mirror = await testbed.start()
 })
 afterAll(async () => {
   await mirror[Symbol.asyncDispose]()
-  await stage[Symbol.asyncDispose]()
+  await testbed[Symbol.asyncDispose]()
 })
 
 async function workspacesIn(dataDir: string): Promise<string[]> {
   return (await readdir(join(dataDir, 'tmp'))).filter((name) => name.startsWith('work-'))
 }
 
-describe.skipIf(!ready)('git clients', () => {
-  test('get the first commit of a tag after eviction while the origin has it, and else no such tag', async () => {
-    const repository = await stage.publish('rewritten')
+describe.skipIf(!ready)('git failures and edge cases', () => {
+  test('after a purge, a moved tag resolves to its first commit, or is missing if the origin pruned that commit', async () => {
+    const repository = await testbed.publish('rewritten')
     const evict = () => operate(mirror, 'purge', itemOf('rewritten'), '--yes')
-    const release = () => stage.clone(mirror, 'rewritten', 'v1.0.0')
+    const release = () => testbed.clone(mirror, 'rewritten', 'v1.0.0')
     await release()
     repository.git('update-ref', '-d', 'refs/heads/main')
     await moveRelease(repository)
@@ -51,54 +51,54 @@ describe.skipIf(!ready)('git clients', () => {
     await evict()
     await expect(release()).rejects.toThrow(/v1.0.0 not found/)
     // To the next update, the tag looks like a new one.
-    stage.expire()
+    testbed.expire()
     await expect(release()).rejects.toThrow(/v1.0.0 not found/)
     await operate(mirror, 'refresh', itemOf('rewritten'), 'v1.0.0', '--accept')
     expect(await release()).toBe('# moved')
   })
 
-  test('get refs as the origin changes them, also by the old protocol, but keep deleted releases', async () => {
-    const repository = await stage.publish('changing')
-    stage.origin.serveGit('acme/changing', { path: repository.path, style: 'v0' })
+  test('refs follow changes at the origin over protocol v0, but deleted release tags are kept', async () => {
+    const repository = await testbed.publish('changing')
+    testbed.origin.serveGit('acme/changing', { path: repository.path, style: 'v0' })
     repository.git('branch', 'fix')
     repository.git('tag', 'v1')
-    await stage.clone(mirror, 'changing')
+    await testbed.clone(mirror, 'changing')
     const to = await repository.commit({ 'main.tf': '# two' }, { annotated: 'v1.1.0' })
     repository.git('branch', '--move', 'fix', 'fix/one')
     repository.git('tag', '--force', 'v1')
     repository.git('tag', '--delete', 'v1.0.0')
     await operate(mirror, 'refresh', itemOf('changing'))
     const texts = await Promise.all(
-      ['fix/one', 'v1.0.0', 'v1', 'v1.1.0'].map((ref) => stage.clone(mirror, 'changing', ref)),
+      ['fix/one', 'v1.0.0', 'v1', 'v1.1.0'].map((ref) => testbed.clone(mirror, 'changing', ref)),
     )
     expect(texts).toEqual(['# one', '# one', '# two', '# two'])
     expect(mirror.logLines).toContainEqual(expect.objectContaining({ repository: itemOf('changing'), tag: 'v1', to }))
   })
 
-  test('all succeed while a branch is replaced again and again, and packs are joined', async () => {
-    const repository = await stage.publish('busy')
-    await stage.clone(mirror, 'busy')
+  test('clones succeed while a branch is repeatedly rewritten and packs are consolidated', async () => {
+    const repository = await testbed.publish('busy')
+    await testbed.clone(mirror, 'busy')
     // As after many fetches, each of which adds a pack.
     const [pack = ''] = await packsOf(mirror, 'busy')
     const addPacks = 'for n in $(seq 18); do echo $n | git hash-object -w --stdin | git pack-objects -q "$0/pack"; done'
     repository.folder.run('sh', '-c', addPacks, dirname(pack))
     for (let round = 0; round < 3; round++) {
       repository.git('commit', '--quiet', '--amend', '-m', `round ${round}`)
-      const clones = Array.from({ length: 4 }, () => stage.clone(mirror, 'busy'))
+      const clones = Array.from({ length: 4 }, () => testbed.clone(mirror, 'busy'))
       const [{ code }, ...texts] = await Promise.all([operate(mirror, 'refresh', itemOf('busy')), ...clones])
       expect([code, ...texts]).toEqual([0, ...clones.map(() => '# one')])
     }
     await expect.poll(async () => (await packsOf(mirror, 'busy')).length).toBeLessThan(10)
-    expect(await stage.clone(mirror, 'busy', 'v1.0.0')).toBe('# one')
+    expect(await testbed.clone(mirror, 'busy', 'v1.0.0')).toBe('# one')
   })
 
-  test('get a commit that only another replica has told them about', async () => {
+  test('a client can fetch a commit that only another replica has advertised', async () => {
     await using behind = await startMirror({
-      ...stage.options({ listen: { port: 0, tls: 'off' } }),
+      ...testbed.options({ listen: { port: 0, tls: 'off' } }),
       now: () => STARTED,
     })
-    const repository = await stage.publish('ahead')
-    await stage.clone(behind, 'ahead')
+    const repository = await testbed.publish('ahead')
+    await testbed.clone(behind, 'ahead')
     const want = async (commit: string): Promise<string> => {
       const body = gzipSync(`0032want ${commit}\n00000009done\n`)
       const url = `${behind.url}git/${HOST}/git/acme/ahead.git/git-upload-pack`
@@ -106,17 +106,17 @@ describe.skipIf(!ready)('git clients', () => {
     }
     expect(await want(await repository.commit({ 'main.tf': '# two' }))).toContain('PACK')
     expect(await want('1'.repeat(40))).toContain('not our ref')
-    stage.origin.reset()
-    expect([await want('2'.repeat(40)), stage.origin.requests]).toEqual([expect.stringContaining('not our ref'), []])
+    testbed.origin.reset()
+    expect([await want('2'.repeat(40)), testbed.origin.requests]).toEqual([expect.stringContaining('not our ref'), []])
   })
 
   test.each([0, 2])(
-    'are told in protocol %i that a commit does not exist, but not during an outage',
+    'over git protocol %i, a missing commit is reported as missing, but as 502 during an outage',
     async (version) => {
       const name = `typo${version}`
-      await stage.publish(name)
+      await testbed.publish(name)
       await using client = await GitRepository.make()
-      const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, stage.folder.path)) }
+      const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, testbed.folder.path)) }
       const args = [
         '-c',
         `protocol.version=${version}`,
@@ -126,34 +126,34 @@ describe.skipIf(!ready)('git clients', () => {
       ]
       const fetchTypo = () => promisify(execFile)('git', args, { env, cwd: client.path })
       await expect(fetchTypo()).rejects.toThrow(/remote error: terramirror: .* does not have a commit .*not our ref/)
-      stage.expire()
-      using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+      testbed.expire()
+      using _down = testbed.origin.fault({ kind: 'git' }, { status: 503 })
       for (const _ of [1, 2]) await expect(fetchTypo()).rejects.toThrow('HTTP 502')
     },
   )
 
-  test('get 400 for garbage, which cannot make the mirror drop a repository', async () => {
-    await using plain = await stage.start({ listen: { port: 0, tls: 'off' } })
-    await stage.publish('kept')
-    await stage.clone(plain, 'kept')
-    using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+  test('a malformed git request gets 400, and cannot make the mirror drop a repository', async () => {
+    await using plain = await testbed.start({ listen: { port: 0, tls: 'off' } })
+    await testbed.publish('kept')
+    await testbed.clone(plain, 'kept')
+    using _down = testbed.origin.fault({ kind: 'git' }, { status: 503 })
     const url = `${plain.url}git/${HOST}/git/acme/kept.git/git-upload-pack`
     for (const headers of [{ 'git-protocol': 'version=2' }, {}, { 'content-encoding': 'gzip' }])
       expect((await fetch(url, { method: 'POST', body: '0010x is corrupt0000', headers })).status).toBe(400)
-    expect(await stage.clone(plain, 'kept')).toBe('# one')
+    expect(await testbed.clone(plain, 'kept')).toBe('# one')
     expect(plain.logLines.filter(({ level }) => level === 'error')).toEqual([])
   })
 
-  test('get 404 for a repository that does not exist, and its origin is asked once with .git and once without', async () => {
-    await using still = await startMirror({ ...stage.options(), now: () => STARTED })
-    stage.origin.reset()
+  test('a missing repository returns 404, and the origin is queried only once with .git and once without', async () => {
+    await using still = await startMirror({ ...testbed.options(), now: () => STARTED })
+    testbed.origin.reset()
     for (const _ of [1, 2])
-      await expect(stage.clone(still, 'typo')).rejects.toThrow(/there is no repository .*typo.*not found/s)
-    expect(stage.origin.requests).toHaveLength(2)
+      await expect(testbed.clone(still, 'typo')).rejects.toThrow(/there is no repository .*typo.*not found/s)
+    expect(testbed.origin.requests).toHaveLength(2)
   })
 
-  test('get a release although the origin replaced it with a branch of its name and a tag below it', async () => {
-    const repository = await stage.publish('shadowed')
+  test('a release tag survives when the origin replaces it with a same-named branch and a nested tag', async () => {
+    const repository = await testbed.publish('shadowed')
     const item = itemOf('shadowed')
     await operate(mirror, 'warm', item)
     repository.git('tag', '--delete', 'v1.0.0')
@@ -161,93 +161,96 @@ describe.skipIf(!ready)('git clients', () => {
     await repository.commit({ 'main.tf': '# two' }, { tag: 'v1.0.0/fix', annotated: 'v2.0.0' })
     for (const command of [['refresh'], ['purge', '--yes']]) {
       expect((await operate(mirror, ...command, item)).code).toBe(0)
-      const texts = await Promise.all(['v1.0.0', 'v2.0.0'].map((ref) => stage.clone(mirror, 'shadowed', ref)))
+      const texts = await Promise.all(['v1.0.0', 'v2.0.0'].map((ref) => testbed.clone(mirror, 'shadowed', ref)))
       expect(texts).toEqual(['# one', '# two'])
       expect((await operate(mirror, 'explain', item)).stdout).toMatch(/heads\/v1.0.0 +refused.*v1.0.0\/fix +refused/s)
     }
   })
 
-  test('are asked for a token where anonymous callers see nothing, and lose what a reload excludes', async () => {
+  test('hidden repositories return 401 to anonymous callers, and a reload can exclude a cached repository', async () => {
     const auth = { anonymous: 'open', tokens: { red: tokenEntry('red') } }
     const config = { auth, policies: { open: { git: { include: [`${HOST}/git/acme/open`] } } } }
-    await using guarded = await spawnMirror(stage.options(config))
-    await stage.publish('private')
-    const status = async (name: string, ask?: Ask): Promise<number> =>
-      (await guarded.ask(`/git/${HOST}/git/${name}.git/info/refs?service=git-upload-pack`, ask)).status
+    await using guarded = await spawnMirror(testbed.options(config))
+    await testbed.publish('private')
+    const status = async (name: string, options?: Ask): Promise<number> =>
+      (await guarded.ask(`/git/${HOST}/git/${name}.git/info/refs?service=git-upload-pack`, options)).status
     for (const name of ['acme/private', 'acme/none', 'other/none']) expect(await status(name)).toBe(401)
     const url = guarded.url.replace('//', `//red:${tokenOf('red')}@`)
-    expect(await stage.clone({ ...guarded, url }, 'private')).toBe('# one')
-    const git = { [HOST]: { include: ['git/acme/open'], address: stage.origin.address } }
-    await prepareFolder({ ...stage.options({ ...config, git }), folder: guarded.folder })
+    expect(await testbed.clone({ ...guarded, url }, 'private')).toBe('# one')
+    const git = { [HOST]: { include: ['git/acme/open'], address: testbed.origin.address } }
+    await prepareFolder({ ...testbed.options({ ...config, git }), folder: guarded.folder })
     await expect.poll(() => status('acme/private', as('red'))).toBe(404)
   })
 
-  test('do not get a repository that a policy hides by its former name', async () => {
-    await using narrow = await stage.start({ policy: { git: { include: [`${HOST}/git/acme/ours-*`] } } })
+  test('a repository that the policy denies cannot be cloned by its former name', async () => {
+    await using narrow = await testbed.start({ policy: { git: { include: [`${HOST}/git/acme/ours-*`] } } })
     const rename = async (from: string, to: string): Promise<string> => {
-      await stage.publish(to)
+      await testbed.publish(to)
       const redirect = `https://${HOST}/git/acme/${to}.git/info/refs?service=git-upload-pack`
-      using _renamed = stage.origin.fault({ kind: 'git', repository: `acme/${from}` }, { redirect })
-      return await stage.clone(narrow, from).catch(String)
+      using _renamed = testbed.origin.fault({ kind: 'git', repository: `acme/${from}` }, { redirect })
+      return await testbed.clone(narrow, from).catch(String)
     }
     expect(await rename('ours-old', 'ours-new')).toBe('# one')
-    const refusal = await rename('ours-once', 'theirs')
-    expect(refusal).toContain('does not allow its new name')
-    expect(refusal).not.toContain('theirs')
+    const denial = await rename('ours-once', 'theirs')
+    expect(denial).toContain('does not allow its new name')
+    expect(denial).not.toContain('theirs')
   })
 
-  test('get nothing of a cached repository that was renamed to a hidden name, and nothing after a purge', async () => {
-    await using narrow = await stage.start({ policy: { git: { include: [`${HOST}/git/acme/mine`] } } })
-    await stage.publish('mine')
-    await stage.clone(narrow, 'mine')
-    await stage.publish('yours', { 'main.tf': '# hidden' })
+  test('a cached repository that was renamed to a denied name is not served, before or after a purge', async () => {
+    await using narrow = await testbed.start({ policy: { git: { include: [`${HOST}/git/acme/mine`] } } })
+    await testbed.publish('mine')
+    await testbed.clone(narrow, 'mine')
+    await testbed.publish('yours', { 'main.tf': '# hidden' })
     const redirect = `https://${HOST}/git/acme/yours.git/info/refs?service=git-upload-pack`
-    using renamed = stage.origin.fault({ kind: 'git', repository: 'acme/mine' }, { redirect })
-    stage.expire()
-    await expect(stage.clone(narrow, 'mine')).rejects.toThrow('does not serve')
+    using renamed = testbed.origin.fault({ kind: 'git', repository: 'acme/mine' }, { redirect })
+    testbed.expire()
+    await expect(testbed.clone(narrow, 'mine')).rejects.toThrow('does not serve')
     expect(renamed.struck).toBe(1)
     await operate(narrow, 'purge', itemOf('mine'), '--yes')
-    await expect(stage.clone(narrow, 'mine')).rejects.toThrow('does not allow its new name')
+    await expect(testbed.clone(narrow, 'mine')).rejects.toThrow('does not allow its new name')
   })
 
-  test('get what is cached while the origin is silent', async () => {
-    await stage.publish('silent')
-    const folder = stage.newPath()
+  test('a cached repository is served while the origin is unresponsive', async () => {
+    await testbed.publish('silent')
+    const directory = testbed.newPath()
     {
-      await using patient = await startMirror({ ...stage.options(), folder })
-      await stage.clone(patient, 'silent')
+      await using first = await startMirror({ ...testbed.options(), folder: directory })
+      await testbed.clone(first, 'silent')
     }
-    await using hasty = await startMirror({ ...stage.options({ upstream: { retries: 0, idleTimeout: '1s' } }), folder })
-    using _silence = stage.origin.fault({ kind: 'git' }, { hang: true })
-    expect(await stage.clone(hasty, 'silent')).toBe('# one')
-    expect((await operate(hasty, 'explain', itemOf('silent'))).stdout).toContain(
+    await using restarted = await startMirror({
+      ...testbed.options({ upstream: { retries: 0, idleTimeout: '1s' } }),
+      folder: directory,
+    })
+    using _hang = testbed.origin.fault({ kind: 'git' }, { hang: true })
+    expect(await testbed.clone(restarted, 'silent')).toBe('# one')
+    expect((await operate(restarted, 'explain', itemOf('silent'))).stdout).toContain(
       'last update failed (UPSTREAM_TIMEOUT)',
     )
   })
 
-  test('are told that the disk is full, and nothing is left of the clone', async (context) => {
+  test('a clone that fills the disk fails with 507 and leaves no files', async (context) => {
     await using disk = await mountSmallDisk()
     prefers('permission to mount a tmpfs', disk !== undefined)
     if (disk === undefined) return context.skip()
-    await using full = await stage.start({ dataDir: disk.path, stateDir: './state' })
-    await stage.publish('large', { 'main.tf': randomBytes(3_000_000).toString('base64') })
-    await stage.publish('small')
-    await expect(stage.clone(full, 'large')).rejects.toThrow(/507/)
+    await using full = await testbed.start({ dataDir: disk.path, stateDir: './state' })
+    await testbed.publish('large', { 'main.tf': randomBytes(3_000_000).toString('base64') })
+    await testbed.publish('small')
+    await expect(testbed.clone(full, 'large')).rejects.toThrow(/507/)
     expect(await workspacesIn(disk.path)).toEqual([])
-    expect(await stage.clone(full, 'small')).toBe('# one')
+    expect(await testbed.clone(full, 'small')).toBe('# one')
     expect(await readdir(join(disk.path, 'git', HOST, 'git/acme'))).toEqual(['small.git'])
   })
 
-  test('are told to try again if the mirror is stopped during a fetch, which does not delay the stop', async () => {
-    await using stopped = await spawnMirror(stage.options())
-    for (const name of ['cloned', 'warmed']) await stage.publish(name)
-    using hangs = stage.origin.fault({ kind: 'git' }, { hang: true })
+  test('stopping the mirror during a git fetch tells the client why, and does not delay the shutdown', async () => {
+    await using stopped = await spawnMirror(testbed.options())
+    for (const name of ['cloned', 'warmed']) await testbed.publish(name)
+    using hangs = testbed.origin.fault({ kind: 'git' }, { hang: true })
     await operate(stopped, 'warm', itemOf('warmed'), '--detach')
-    const cloned = stage.clone(stopped, 'cloned').catch(String)
+    const cloned = testbed.clone(stopped, 'cloned').catch(String)
     await expect.poll(() => hangs.struck).toBe(2)
     const exited = once(stopped.child, 'exit')
     stopped.child.kill('SIGTERM')
-    // At the end of the grace time, the connection would be cut without an answer.
+    // At the end of the grace period, the connection would be closed without a response.
     expect(await cloned).toContain('this mirror is stopping')
     expect(await exited).toEqual([0, null])
     expect(await workspacesIn(stopped.dataDir)).toEqual([])

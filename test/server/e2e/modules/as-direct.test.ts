@@ -60,7 +60,7 @@ function serve(name: string, bytes: Buffer): string {
 }
 
 describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undefined)('the real client', () => {
-  test('selects the same version through the mirror as from the origin, and so does warm', async () => {
+  test('selects the same module version through the mirror as from the origin, and so does warm', async () => {
     const joined = (...parts: (readonly string[])[]) =>
       fc.tuple(...parts.map((choices) => fc.constantFrom(...choices))).map((all) => all.join(''))
     const builds = ['', '', '+1', '+2', '+a~b']
@@ -86,7 +86,7 @@ describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undef
     for (const [index, { listed, constraints }] of cases.entries()) {
       const module = `acme/random${index}/aws`
       for (const version of listed) origin.publishModule({ module, version, location: '/unused.zip' })
-      // The client prints its selection before the download, which can therefore be saved.
+      // The client prints its selection before the download, so the download can be skipped.
       origin.fault({ kind: 'module-download', module }, { status: 404 })
       const versions = await listedBy(mirror, module)
       for (const [at, version] of constraints.entries()) {
@@ -108,7 +108,7 @@ describe.skipIf(terraformAvailable() === undefined || gitHttpBackend() === undef
     expect(warmed).toEqual(direct)
   })
 
-  test('installs the same files from odd archives and locations', async () => {
+  test('installs the same files through the mirror as from the origin for unusual archives and locations', async () => {
     const script = `import io, tarfile, zipfile
 def tar(name, *entries):
     with tarfile.open(name, 'w:gz') as archive:
@@ -119,9 +119,9 @@ tar('names.tgz', ('/main.tf', '# rooted'), ('Icon\\r', ''), ('a\\\\b', ''), ('c:
 tar('space.tgz', ('my dir/módulo/main.tf', 'module "up" { source = "../up" }'), ('my dir/up/main.tf', '# up'), ('my%20dir/x', ''))
 with zipfile.ZipFile('padded.zip', 'w') as archive: archive.writestr('main.tf', '# padded')
 open('padded.zip', 'ab').write(bytes(900))`
-    await using folder = await SourceFolder.make({ 'make.py': script })
-    folder.run('python3', 'make.py')
-    const file = (name: string) => serve(name, folder.run('cat', name))
+    await using directory = await SourceFolder.make({ 'make.py': script })
+    directory.run('python3', 'make.py')
+    const file = (name: string) => serve(name, directory.run('cat', name))
     await using repository = await GitRepository.make()
     await repository.commit({ 'main.tf': '# tagged\n', outside: { link: '/nonexistent/file' } }, { tag: 'v1' })
     await repository.commit({ 'main.tf': '# branch\n', 'a b/main.tf': '# spaced\n' })
@@ -153,16 +153,16 @@ open('padded.zip', 'ab').write(bytes(900))`
   })
 })
 
-test('a sealed mirror lists imported builds in the order of their origin, with the same files', async () => {
-  await using folder = await SourceFolder.make({ 'a b/main.tf': '# a\n' })
-  const location = `${serve('builds.tgz', folder.run('tar', '-cz', 'a b'))}//a b`
+test("a sealed mirror lists imported builds of a module version in the origin's order, with the same files", async () => {
+  await using directory = await SourceFolder.make({ 'a b/main.tf': '# a\n' })
+  const location = `${serve('builds.tgz', directory.run('tar', '-cz', 'a b'))}//a b`
   const module = 'acme/builds/aws'
   const builds = ['1.0.0+2', '1.0.0.0', '1.0.0+3', '1.0.0+1']
   for (const version of builds) origin.publishModule({ module, version, location })
   await using online = await startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true } } } })
   for (const version of builds.toReversed()) await fetchModule(online, module, version)
   await using sealed = await startMirror({ origin, config: { mode: 'sealed' } })
-  const file = join(folder.path, 'export.tar')
+  const file = join(directory.path, 'export.tar')
   expect(await run(online, 'export', file)).toMatchObject({ code: 0 })
   expect(await run(sealed, 'import', file)).toMatchObject({ code: 0 })
   await sealed.restart()
@@ -170,10 +170,10 @@ test('a sealed mirror lists imported builds in the order of their origin, with t
   expect(await fetchModule(sealed, module, '1.0.0.0')).toEqual({ 'a b/main.tf': '# a\n', 'a%20b/main.tf': '# a\n' })
 })
 
-test('a registry that lists v1.0 may know the download only as 1.0.0, which is what clients request', async () => {
-  await using folder = await SourceFolder.make({ 'main.tf': '# a\n' })
+test('a module that is listed as v1.0 but downloadable only as 1.0.0 is served', async () => {
+  await using directory = await SourceFolder.make({ 'main.tf': '# a\n' })
   const module = 'acme/spelled/aws'
-  origin.publishModule({ module, version: '1.0.0', location: serve('a.tgz', folder.run('tar', '-cz', 'main.tf')) })
+  origin.publishModule({ module, version: '1.0.0', location: serve('a.tgz', directory.run('tar', '-cz', 'main.tf')) })
   origin.fault({ kind: 'module-versions', module }, { body: '{"modules":[{"versions":[{"version":"v1.0"}]}]}' })
   expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# a\n' })
 })

@@ -63,21 +63,20 @@ function publish(location: string): string {
 
 const git = (query: string, name = 'acme/net'): string => `git::https://${HOST}/git/${name}.git${query}`
 
-async function askLocation(module: string): Promise<ReturnType<typeof locationOf>> {
+async function requestLocation(module: string): Promise<ReturnType<typeof locationOf>> {
   return locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
 }
 
-/** Afterwards the mirror asks the origin again. */
-function letFreshnessPass(): void {
+function expireCachedMetadata(): void {
   clock.advance(301_000)
 }
 
 describe.skipIf(!ready)('a module that is not cached yet', () => {
-  test('is cloned once for fifty requests at the same time', async () => {
+  test('fifty concurrent requests for a module cause one clone', async () => {
     const module = publish(git('?ref=v1.0.0'))
     await askModuleVersions(mirror, module)
-    const answers = await Promise.all(Array.from({ length: 50 }, () => askModule(mirror, module, '1.0.0')))
-    const locations = new Set(answers.map((answer) => locationOf(answer, module, '1.0.0').path))
+    const responses = await Promise.all(Array.from({ length: 50 }, () => askModule(mirror, module, '1.0.0')))
+    const locations = new Set(responses.map((response) => locationOf(response, module, '1.0.0').path))
     expect(locations.size).toBe(1)
     expect(origin.gitFetches).toBe(1)
     expect(origin.count(`module-download ${module}`)).toBe(1)
@@ -85,12 +84,12 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
       mirror.logLines.filter(
         ({ module: name, route }) => String(name).endsWith(module) && /download$/.test(String(route)),
       )
-    // A line is written after its answer.
+    // A request is logged after its response.
     await expect.poll(() => requests().length).toBeGreaterThanOrEqual(50)
     expect(requests().filter(({ outcome }) => outcome === 'miss')).toHaveLength(1)
   })
 
-  test('a slow one: clients get its location in time, and wait for its archive', async (context) => {
+  test('clients get the location of a slow module in time, and then wait for its archive', async (context) => {
     if (terraformAvailable() === undefined) return context.skip()
     const module = publish(git('//modules/a?ref=v1.0.0', 'acme/large'))
     await using large = await GitRepository.make()
@@ -107,23 +106,23 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
     expect(await readFile(join((await installedModules(workspace)).slow ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
     expect(slow.struck).toBe(1)
     expect(origin.gitFetches).toBe(1)
-    // Those who got that location may also come later.
+    // That location stays valid for clients that come later.
     const archive = path.replace('/download', '/archive/module.tar.gz')
     expect(await filesOf((await mirror.ask(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
     expect((await mirror.ask(archive, { method: 'HEAD' })).headers['content-length']).toMatch(/^\d+$/)
   })
 
-  test('is refused with MODULE_INVALID while its location names a missing folder', async () => {
+  test('a module is rejected with MODULE_INVALID while its location names a missing subdirectory', async () => {
     const module = publish(git('//nope?ref=v1.0.0'))
-    const refused = await askModule(mirror, module, '1.0.0')
-    expect([refused.status, refused.json().code]).toEqual([502, 'MODULE_INVALID'])
-    expect(refused.json().error).toContain('the directory "nope", which is not in it')
+    const rejected = await askModule(mirror, module, '1.0.0')
+    expect([rejected.status, rejected.json().code]).toEqual([502, 'MODULE_INVALID'])
+    expect(rejected.json().error).toContain('the directory "nope", which is not in it')
     origin.publishModule({ module, version: '1.0.0', location: git('?ref=v1.0.0') })
     // A request that arrives while the failed fetch is still cleaning up shares its result.
     await expect.poll(() => fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
   })
 
-  test('is listed with canonical versions, and the log names entries that were left out', async () => {
+  test('module versions are listed in canonical form, and omitted entries are logged', async () => {
     const module = publish(git('?ref=v1.0.0'))
     for (const version of ['v1.0.0', 'v1.1.0', '1.2', 'master', '1.3.0-rc.1+b.2'])
       origin.publishModule({ module, version, location: git('?ref=v1.0.0') })
@@ -131,8 +130,8 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
     const versions = list.json().modules[0].versions.map(({ version }: { version: string }) => version)
     expect(versions).toEqual(['1.0.0', '1.1.0', '1.2.0', '1.3.0-rc.1+b.2'])
     for (const version of versions) locationOf(await askModule(mirror, module, version), module, version)
-    const asked = origin.requests.filter(({ kind }) => kind === 'module-download').map(({ version }) => version)
-    expect(asked).toEqual(['1.0.0', 'v1.1.0', '1.2', '1.3.0-rc.1+b.2'])
+    const requested = origin.requests.filter(({ kind }) => kind === 'module-download').map(({ version }) => version)
+    expect(requested).toEqual(['1.0.0', 'v1.1.0', '1.2', '1.3.0-rc.1+b.2'])
     const problems = mirror.logLines.flatMap(({ problems: found }) => (found as string[] | undefined) ?? [])
     expect(problems).toEqual(
       expect.arrayContaining([
@@ -144,23 +143,23 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
       expect((await askModule(mirror, module, version)).status, version).toBe(404)
   })
 
-  test('is 404 with the reason if the module, the module service or the origin does not exist', async () => {
+  test('an unknown module, module service or origin returns 404 with a specific error code', async () => {
     expect((await askModule(mirror, 'acme/nothing/aws', '1.0.0')).json().code).toBe('MODULE_NOT_FOUND')
     expect((await askModuleVersions(mirror, 'acme/nothing/aws')).status).toBe(404)
     using _gone = origin.fault({ kind: 'discovery', host: 'cdn.example.test' }, { status: 404 })
-    const answer = await askModuleVersions(mirror, 'cdn.example.test/acme/net/aws')
-    expect([answer.status, answer.json().code]).toEqual([404, 'NO_MODULE_SERVICE'])
+    const response = await askModuleVersions(mirror, 'cdn.example.test/acme/net/aws')
+    expect([response.status, response.json().code]).toEqual([404, 'NO_MODULE_SERVICE'])
     const foreign = await askModuleVersions(mirror, 'nowhere.example.test/acme/net/aws')
     expect([foreign.status, foreign.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
   })
 
-  test('is requested without the client’s credentials, and the origin’s token goes to no other host', async () => {
+  test("client credentials never reach the origin, and the origin's token goes to no other host", async () => {
     await using guarded = await startOrigin({ tokens: { [HOST]: 'token-of-the-origin' } })
     await using archive = await SourceFolder.make({ 'main.tf': '# a\n' })
     guarded.page('cdn.example.test', '/files/a', fileReply(bufferBody(archive.run('tar', '-cz', 'main.tf')), 'etag'))
     const location = `${guarded.url('cdn.example.test')}files/a?archive=tgz&token=planted`
     guarded.publishModule({ module: 'acme/net/aws', version: '1.0.0', location })
-    await using private_ = await startMirror({
+    await using tokenMirror = await startMirror({
       origin: guarded,
       config: {
         origins: { [HOST]: { token: 'token-of-the-origin', allowPrivateAddresses: true } },
@@ -168,30 +167,30 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
       },
     })
     const headers = { authorization: 'Bearer planted-token', cookie: 'planted' }
-    const answer = await askModule(private_, 'acme/net/aws', '1.0.0', { headers })
-    const { path } = locationOf(answer, 'acme/net/aws', '1.0.0')
-    expect((await private_.ask(path, { headers })).status).toBe(200)
+    const response = await askModule(tokenMirror, 'acme/net/aws', '1.0.0', { headers })
+    const { path } = locationOf(response, 'acme/net/aws', '1.0.0')
+    expect((await tokenMirror.ask(path, { headers })).status).toBe(200)
     for (const request of guarded.requests) {
       expect(JSON.stringify(request.headers)).not.toContain('planted')
       expect(request.headers.authorization).toBe(request.host === HOST ? 'Bearer token-of-the-origin' : undefined)
     }
     expect(guarded.requests.map(({ url }) => url)).toContain('/at/cdn.example.test/files/a?token=planted')
-    expect(private_.logText + (await private_.metrics())).not.toMatch(/planted|token-of-the-origin/)
+    expect(tokenMirror.logText + (await tokenMirror.metrics())).not.toMatch(/planted|token-of-the-origin/)
   })
 })
 
 describe.skipIf(!ready)('a cached module', () => {
-  test('stays the same if its tag is moved, and the log names both commits', async () => {
+  test('a cached module stays unchanged if its tag is moved, and the log names both commits', async () => {
     const source = await GitRepository.make()
     await using _source = source
     const before = await source.commit({ 'main.tf': '# before\n' }, { tag: 'v1' })
     origin.serveGit('acme/moved', { path: source.path })
     const module = publish(git('?ref=v1', 'acme/moved'))
-    const first = await askLocation(module)
+    const first = await requestLocation(module)
     const after = await source.commit({ 'main.tf': '# after\n' })
     source.git('tag', '--force', 'v1')
-    letFreshnessPass()
-    expect(await askLocation(module)).toEqual(first)
+    expireCachedMetadata()
+    expect(await requestLocation(module)).toEqual(first)
     const report = () => mirror.logLines.find(({ held: commit }) => commit === before)
     await expect.poll(report).toMatchObject({ level: 'error', offered: after })
     expect(report()?.msg).toContain('was moved')
@@ -205,45 +204,45 @@ describe.skipIf(!ready)('a cached module', () => {
     expect(lost.json().error).toContain(after)
   })
 
-  test('follows a branch, and the previous archive is still served', async () => {
+  test('a module from a branch follows new commits, and its previous archive is still served', async () => {
     const source = await GitRepository.make()
     await using _source = source
     await source.commit({ 'main.tf': '# before\n' })
     origin.serveGit('acme/branch', { path: source.path })
     const module = publish(git('?ref=main', 'acme/branch'))
-    const first = await askLocation(module)
+    const first = await requestLocation(module)
     await source.commit({ 'main.tf': '# after\n' })
-    expect(await askLocation(module)).toEqual(first)
-    letFreshnessPass()
+    expect(await requestLocation(module)).toEqual(first)
+    expireCachedMetadata()
     {
       using _away = origin.fault({ kind: 'git' }, { status: 503 })
       const stale = await askModule(mirror, module, '1.0.0')
       expect([stale.headers['terramirror-cache'], locationOf(stale, module, '1.0.0')]).toEqual(['stale', first])
     }
-    letFreshnessPass()
-    await expect.poll(() => askLocation(module)).not.toEqual(first)
+    expireCachedMetadata()
+    await expect.poll(() => requestLocation(module)).not.toEqual(first)
     expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
     expect(await filesOf((await mirror.ask(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
   })
 
-  test('is fetched again if its archive is damaged on disk, and refused while the origin is down', async () => {
+  test('a damaged module archive is fetched again, or returns 502 while the origin is down', async () => {
     const module = publish(git('?ref=v1.0.0'))
-    const { path, digest } = await askLocation(module)
+    const { path, digest } = await requestLocation(module)
     const right = (await mirror.ask(path)).body
     await flipBit(mirror, digest)
     const again = await mirror.ask(path)
     expect([again.status, again.body.equals(right)]).toEqual([200, true])
     await flipBit(mirror, digest)
     using _away = origin.fault({ kind: ['git', 'module-download'] }, { drop: true })
-    const refused = await mirror.ask(path)
-    expect([refused.status, refused.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
+    const rejected = await mirror.ask(path)
+    expect([rejected.status, rejected.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
   })
 
-  test('has a checksum by which clients refuse a damaged download', async (context) => {
+  test("the checksum in a module's location makes clients reject a damaged download", async (context) => {
     if (terraformAvailable() === undefined) return context.skip()
-    await using lying = await startMirror({ origin, wrapBlobs: flipping })
+    await using corrupting = await startMirror({ origin, wrapBlobs: withFlippedBit })
     const module = publish(git('?ref=v1.0.0'))
-    await using workspace = await createModuleWorkspace(lying, {
+    await using workspace = await createModuleWorkspace(corrupting, {
       wrong: { source: `${HOST}/${module}`, version: '1.0.0' },
     })
     const run = await workspace.run(['init'])
@@ -251,50 +250,55 @@ describe.skipIf(!ready)('a cached module', () => {
     expect(run.output).toMatch(/Checksums did not match/i)
   })
 
-  test('is served in sealed mode without any request to the origin, and nothing else is', async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'test-sealed-modules-'))
+  test('a sealed mirror serves only cached modules, and never contacts the origin', async () => {
+    const directory = await mkdtemp(join(tmpdir(), 'test-sealed-modules-'))
     try {
       const module = publish(git('?ref=main'))
       origin.publishModule({ module, version: '2.0.0', location: git('?ref=v1.0.0') })
       {
-        await using online = await startMirror({ origin, folder })
+        await using online = await startMirror({ origin, folder: directory })
         locationOf(await askModule(online, module, '1.0.0'), module, '1.0.0')
       }
       origin.reset()
       const sealedClock = new TestClock()
-      await using sealed = await startMirror({ origin, folder, now: sealedClock.now, config: { mode: 'sealed' } })
-      for (let turn = 0; turn < 2; turn++) {
+      await using sealed = await startMirror({
+        origin,
+        folder: directory,
+        now: sealedClock.now,
+        config: { mode: 'sealed' },
+      })
+      for (let round = 0; round < 2; round++) {
         const list = await askModuleVersions(sealed, module)
         expect(list.json()).toEqual({ modules: [{ versions: [{ version: '1.0.0' }] }] })
         expect(await fetchModule(sealed, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
-        for (const answer of [
+        for (const response of [
           await askModule(sealed, module, '2.0.0'),
           await askModule(sealed, 'acme/nothing/aws', '1.0.0'),
           await askModuleVersions(sealed, 'acme/nothing/aws'),
         ])
-          expect([answer.status, answer.json().code]).toEqual([404, 'NOT_CACHED'])
+          expect([response.status, response.json().code]).toEqual([404, 'NOT_CACHED'])
         sealedClock.advance(365 * 24 * 3_600_000)
       }
       expect(origin.connections).toBe(0)
     } finally {
-      await rm(folder, { recursive: true, force: true })
+      await rm(directory, { recursive: true, force: true })
     }
   })
 
-  test('is still served after the origin removed it', async () => {
+  test('a cached module is still served after the origin removes it', async () => {
     const module = publish(git('?ref=v1.0.0'))
-    const first = await askLocation(module)
+    const first = await requestLocation(module)
     origin.withdrawModule(module)
-    letFreshnessPass()
+    expireCachedMetadata()
     expect((await askModuleVersions(mirror, module)).json()).toEqual({
       modules: [{ versions: [{ version: '1.0.0' }] }],
     })
-    expect(await askLocation(module)).toEqual(first)
+    expect(await requestLocation(module)).toEqual(first)
   })
 
-  test('answers HEAD and ranges for its archive, and 404 for any other digest', async () => {
+  test('a module archive supports HEAD and range requests, and any other digest returns 404', async () => {
     const module = publish(git('?ref=v1.0.0'))
-    const { path, digest } = await askLocation(module)
+    const { path, digest } = await requestLocation(module)
     const head = await mirror.ask(path, { method: 'HEAD' })
     const whole = await mirror.ask(path)
     expect([head.status, head.headers['content-length'], head.headers['content-type']]).toEqual([
@@ -325,7 +329,7 @@ async function flipBit(of: TestMirror, digest: string): Promise<void> {
 }
 
 /** A store that silently returns archives with one wrong bit. */
-function flipping(blobs: BlobStore): BlobStore {
+function withFlippedBit(blobs: BlobStore): BlobStore {
   return new Proxy(blobs, {
     get(target, name) {
       if (name !== 'open') return Reflect.get(target, name).bind?.(target) ?? Reflect.get(target, name)

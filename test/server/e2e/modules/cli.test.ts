@@ -35,8 +35,8 @@ let sshHost: SshHost
 let opened: AsyncDisposableStack
 let calls: Record<string, ModuleCall>
 
-/** The text of `main.tf` in the folder that the CLI must give each module. */
-const wanted: Record<string, string> = {}
+/** The expected text of `main.tf` in each installed module. */
+const expectedTexts: Record<string, string> = {}
 
 /** Publishes version 1.0.0 of `acme/NAME/aws` and adds a call of it. */
 function publish(
@@ -47,7 +47,7 @@ function publish(
   const { answer, spelling = '1.0.0', subfolder = '', wants } = more
   origin.publishModule({ module: `acme/${name}/aws`, version: spelling, location, ...(answer && { answer }) })
   calls[name] = { source: `${HOST}/acme/${name}/aws${subfolder}`, version: '1.0.0' }
-  wanted[name] = wants
+  expectedTexts[name] = wants
 }
 
 beforeAll(async () => {
@@ -175,24 +175,24 @@ async function publishNested(): Promise<void> {
 async function expectAllInstalled(cliConfig?: string): Promise<void> {
   await using workspace = await createModuleWorkspace(mirror, calls, cliConfig)
   await init(workspace, mirror)
-  const folders = await installedModules(workspace)
+  const directories = await installedModules(workspace)
   const found: Record<string, string> = {}
   for (const name of Object.keys(calls))
-    found[name] = await readFile(join(folders[name] ?? 'none', 'main.tf'), 'utf8').catch(String)
-  expect(found).toEqual(wanted)
-  expect(await readFile(join(folders['nested.inner'] ?? 'none', 'main.tf'), 'utf8')).toBe('# deep\n')
+    found[name] = await readFile(join(directories[name] ?? 'none', 'main.tf'), 'utf8').catch(String)
+  expect(found).toEqual(expectedTexts)
+  expect(await readFile(join(directories['nested.inner'] ?? 'none', 'main.tf'), 'utf8')).toBe('# deep\n')
   expect(await workspace.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   // Links have become files, and execute permissions are kept.
-  await expect(readlink(join(folders.targz ?? '', 'link.tf'))).rejects.toMatchObject({ code: 'EINVAL' })
-  expect(await readFile(join(folders.targz ?? '', 'link.tf'), 'utf8')).toBe('# sub\n')
+  await expect(readlink(join(directories.targz ?? '', 'link.tf'))).rejects.toMatchObject({ code: 'EINVAL' })
+  expect(await readFile(join(directories.targz ?? '', 'link.tf'), 'utf8')).toBe('# sub\n')
   for (const name of ['zip', 'targz', 'tag', 'ssh']) {
-    const { mode } = await stat(join(folders[name] ?? '', 'run.sh'))
+    const { mode } = await stat(join(directories[name] ?? '', 'run.sh'))
     expect(mode & 0o111, name).not.toBe(0)
   }
 }
 
 /** Everything that clients see of modules except the archives. */
-async function shownOfModules(): Promise<string> {
+async function fetchModuleResponses(): Promise<string> {
   const shown: unknown[] = []
   for (const name of Object.keys(calls)) {
     const list = await askModuleVersions(mirror, `acme/${name}/aws`)
@@ -202,20 +202,24 @@ async function shownOfModules(): Promise<string> {
   return JSON.stringify(shown)
 }
 
-describe.skipIf(!ready)('terraform init with modules of every form', () => {
-  test('providers by the network mirror, modules by the host block', () => expectAllInstalled(), 120_000)
+describe.skipIf(!ready)('terraform init with every form of module location', () => {
+  test(
+    'installs providers through the network mirror and modules through a host block',
+    () => expectAllInstalled(),
+    120_000,
+  )
 
-  test('everything by the host block, without another fetch', async () => {
+  test('installs providers and modules through a host block, without fetching them again', async () => {
     origin.reset()
     await expectAllInstalled(bothServicesConfig(localUrl(mirror)))
     expect([origin.gitFetches, origin.count('archive'), origin.count('module-download')]).toEqual([0, 0, 0])
   })
 
-  test('answers name no host and no URL', async () => {
-    expect(await shownOfModules()).not.toMatch(/:\/\/|example\.test|127\.0\.0\.1|git::/)
+  test('module responses reveal no upstream host or URL', async () => {
+    expect(await fetchModuleResponses()).not.toMatch(/:\/\/|example\.test|127\.0\.0\.1|git::/)
   })
 
-  test('while the origin and its git hosts are down, and after a restart', async () => {
+  test('installs cached modules while the origin and its git hosts are down, also after a restart', async () => {
     await origin.stop()
     await sshHost.stop()
     await expectAllInstalled()

@@ -12,9 +12,9 @@ import { SshHost, sshServer } from '../../../fixtures/origin/ssh-host.ts'
 import { startProxy } from '../../../fixtures/proxy-fixture.ts'
 import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
 
-/*
- * Which hosts git may reach, and which programs may run with it. All servers of these tests are on loopback: the origin's
- * own host at its configured address, which is allowed, and the others at a private address.
+/**
+ * Tests which hosts git may reach, and which programs it may run. All servers are on loopback. The origin's host is
+ * allowed at its configured address, and the other hosts count as private addresses.
  */
 
 const CDN = 'cdn.example.test'
@@ -55,19 +55,19 @@ function start(config: Record<string, unknown> & { rules?: Record<string, unknow
   return startMirror({ origin, config: { upstream: { retries: 0 }, ...rest, origins: { [HOST]: rules } } })
 }
 
-async function refusalOf(mirror: TestMirror, location: string): Promise<Answer> {
-  const answer = await askModule(mirror, publish(location), '1.0.0')
-  expect(answer.headers['x-terraform-get']).toBeUndefined()
-  return answer
+async function requestRejectedModule(mirror: TestMirror, location: string): Promise<Answer> {
+  const response = await askModule(mirror, publish(location), '1.0.0')
+  expect(response.headers['x-terraform-get']).toBeUndefined()
+  return response
 }
 
 const own = (rest: string): string => `git::https://${HOST}/git/${rest}`
-/** The same server at an address that is not the configured one of an origin. */
+/** The same server at an address that is not configured for any origin. */
 const elsewhere = (): string => `${origin.url(CDN)}git/acme/net.git`
 /** Requests that reached the server at that address. */
-const strangers = (): string[] => origin.requests.filter(({ host }) => host === CDN).map(({ key }) => key)
+const forbiddenRequests = (): string[] => origin.requests.filter(({ host }) => host === CDN).map(({ key }) => key)
 
-describe.skipIf(!ready)('git connects only to hosts that the rules of the origin allow', () => {
+describe.skipIf(!ready)('the outbound rules for module sources', () => {
   let mirror: TestMirror
   beforeAll(async () => {
     mirror = await start({
@@ -80,29 +80,29 @@ describe.skipIf(!ready)('git connects only to hosts that the rules of the origin
 
   test.each([
     ['https at a private address', () => `git::${elsewhere()}`, /127\.0\.0\.1.*private|loopback|public/],
-    ['https at a name of this machine', () => `git::https://localhost:${origin.port}/net.git`, /localhost/],
+    ['https at localhost', () => `git::https://localhost:${origin.port}/net.git`, /localhost/],
     ['ssh at a private address', () => sshHost.source(net.path), /127\.0\.0\.1/],
-  ])('refuses a repository by %s', async (_, location, says) => {
-    const answer = await refusalOf(mirror, location())
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
-    expect(answer.json().error).toMatch(says)
-    expect([strangers(), sshHost.logins]).toEqual([[], 0])
+  ])('a module repository over %s is rejected', async (_, location, message) => {
+    const response = await requestRejectedModule(mirror, location())
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
+    expect(response.json().error).toMatch(message)
+    expect([forbiddenRequests(), sshHost.logins]).toEqual([[], 0])
   })
 
   test.each([
     ['a private address', () => elsewhere(), 'UPSTREAM_REFUSED'],
     ['plain http', () => `http://${HOST}/git/acme/net.git`, 'UPSTREAM_REFUSED'],
     ['a file', () => `file://${net.path}`, 'UPSTREAM_REFUSED'],
-  ])('refuses a redirect to %s', async (_, target, code) => {
+  ])('a git redirect to %s is rejected', async (_, target, code) => {
     const redirect = `${target()}/info/refs?service=git-upload-pack`
     using away = origin.fault({ kind: 'git', host: HOST }, { redirect })
-    const answer = await refusalOf(mirror, own('acme/net.git'))
-    expect([answer.status, answer.json().code], answer.json().error).toEqual([502, code])
+    const response = await requestRejectedModule(mirror, own('acme/net.git'))
+    expect([response.status, response.json().code], response.json().error).toEqual([502, code])
     expect(away.struck).toBe(1)
-    expect(strangers()).toEqual([])
+    expect(forbiddenRequests()).toEqual([])
   })
 
-  test('follows a redirect within the host', async () => {
+  test('a git redirect within the same host is followed', async () => {
     const redirect = `https://${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
     using away = origin.fault({ kind: 'git', repository: 'acme/old' }, { redirect })
     origin.serveGit('acme/old', { path: net.path })
@@ -118,40 +118,40 @@ describe.skipIf(!ready)('git connects only to hosts that the rules of the origin
     ['a file', () => `file://${net.path}`, 'MODULE_SOURCE_REFUSED'],
     ['a command', () => 'ext::sh -c touch%20/tmp/x', 'MODULE_SOURCE_REFUSED'],
     ['an option', () => '--upload-pack=touch', 'UPSTREAM_INVALID'],
-  ])('refuses a submodule by %s', async (_, url, code) => {
+  ])('a submodule whose URL is %s is rejected', async (_, url, code) => {
     await using outer = await GitRepository.make()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
     await outer.folder.write({ '.gitmodules': `[submodule "sub"]\n\tpath = sub\n\turl = ${url()}\n` })
     await outer.commit({})
     origin.serveGit('acme/outer', { path: outer.path })
-    const answer = await refusalOf(mirror, own('acme/outer.git'))
-    expect([answer.status, answer.json().code], answer.json().error).toEqual([502, code])
-    expect([strangers(), sshHost.logins]).toEqual([[], 0])
+    const response = await requestRejectedModule(mirror, own('acme/outer.git'))
+    expect([response.status, response.json().code], response.json().error).toEqual([502, code])
+    expect([forbiddenRequests(), sshHost.logins]).toEqual([[], 0])
   })
 
-  test('names the submodule that cannot be fetched', async () => {
+  test('the error names the submodule that cannot be fetched', async () => {
     await using outer = await GitRepository.make()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
     await outer.folder.write({ '.gitmodules': '[submodule "sub"]\n\tpath = sub\n\turl = ../private.git\n' })
     await outer.commit({})
     origin.serveGit('acme/outer', { path: outer.path })
     origin.serveGit('acme/private', { path: net.path, login: 'somebody:else' })
-    const { code, upstream_url: url, error } = (await refusalOf(mirror, own('acme/outer.git'))).json()
+    const { code, upstream_url: url, error } = (await requestRejectedModule(mirror, own('acme/outer.git'))).json()
     expect([code, url]).toEqual(['UPSTREAM_STATUS', `https://${HOST}/git/acme/private.git`])
     expect(error).toContain(`check the credentials in hosts.${HOST}`)
   })
 
-  test('does not fetch objects of a repository from another address (http-alternates)', async () => {
+  test('git does not follow http-alternates to another address', async () => {
     await using lacking = await GitRepository.make()
     await lacking.commit({ 'main.tf': '# net\n' })
     const blob = lacking.git('rev-parse', 'HEAD:main.tf')
     await rm(join(lacking.path, '.git/objects', blob.slice(0, 2), blob.slice(2)))
     await writeFile(join(lacking.path, '.git/objects/info/http-alternates'), `${elsewhere()}/objects\n`)
     origin.serveGit('acme/lacking', { path: lacking.path, style: 'dumb' })
-    const answer = await refusalOf(mirror, own('acme/lacking.git'))
+    const response = await requestRejectedModule(mirror, own('acme/lacking.git'))
     expect(origin.requests.map(({ url }) => url)).toContain('/git/acme/lacking.git/objects/info/http-alternates')
-    expect([answer.status, answer.json().code], answer.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
-    expect(strangers()).toEqual([])
+    expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
+    expect(forbiddenRequests()).toEqual([])
   })
 
   test.each([
@@ -165,23 +165,23 @@ describe.skipIf(!ready)('git connects only to hosts that the rules of the origin
     ['git', 'git::ssh://-oProxyCommand=touch/net.git'],
     ['git', `git::https://${HOST}/git/acme/net.git?sshkey=cGxhbnRlZA==`],
     ['ext', 'ext::sh -c touch'],
-  ])('refuses a %s source by name, and never passes it on: %s', async (scheme, location) => {
-    const answer = await refusalOf(mirror, location)
-    expect([answer.status, answer.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
-    expect(answer.json().error).toMatch(scheme === 'ext' ? /module source/ : new RegExp(`\\(${scheme}\\)`))
-    expect(answer.body.toString()).not.toContain('cGxhbnRlZA')
+  ])('an unsupported or unsafe %s source is rejected and never passed to the client: %s', async (scheme, location) => {
+    const response = await requestRejectedModule(mirror, location)
+    expect([response.status, response.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
+    expect(response.json().error).toMatch(scheme === 'ext' ? /module source/ : new RegExp(`\\(${scheme}\\)`))
+    expect(response.body.toString()).not.toContain('cGxhbnRlZA')
     expect(origin.count('git')).toBe(0)
   })
 
-  test('refuses an archive by plain http', async () => {
-    const answer = await refusalOf(mirror, `http://${HOST}/files/a.zip`)
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
-    expect(answer.json().error).toContain('http: is not an allowed scheme')
+  test('a module archive over plain http is rejected', async () => {
+    const response = await requestRejectedModule(mirror, `http://${HOST}/files/a.zip`)
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
+    expect(response.json().error).toContain('http: is not an allowed scheme')
   })
 })
 
-describe.skipIf(!ready)('git trusts the hosts, keys and certificates of the configuration', () => {
-  const private_ = { allowPrivateAddresses: true }
+describe.skipIf(!ready)('the configured git hosts, keys and certificates', () => {
+  const allowPrivate = { allowPrivateAddresses: true }
   const ssh = (files: { sshKeyFile?: string; knownHostsFile?: string } = {}) => ({
     hosts: {
       [`127.0.0.1:${sshHost.port}`]: {
@@ -192,17 +192,17 @@ describe.skipIf(!ready)('git trusts the hosts, keys and certificates of the conf
     },
   })
 
-  test('refuses hosts outside allowedHosts', async () => {
-    const rules = { ...private_, allowedHosts: [`127.0.0.1:${sshHost.port}`] }
+  test('a git host outside allowedHosts is rejected', async () => {
+    const rules = { ...allowPrivate, allowedHosts: [`127.0.0.1:${sshHost.port}`] }
     await using mirror = await start({ rules, ...ssh() })
-    const answer = await refusalOf(mirror, `git::${elsewhere()}`)
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
-    expect(answer.json().error).toContain('allowedHosts')
+    const response = await requestRejectedModule(mirror, `git::${elsewhere()}`)
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
+    expect(response.json().error).toContain('allowedHosts')
     const module = publish(sshHost.source(net.path))
     expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
-  test('refuses a redirect to a host outside allowedHosts, whatever its address', async () => {
+  test('a git redirect to a host outside allowedHosts is rejected, whatever its address', async () => {
     await using proxy = await startProxy(origin.port)
     await using mirror = await start({
       upstream: { retries: 0, proxy: `http://127.0.0.1:${proxy.port}` },
@@ -210,51 +210,54 @@ describe.skipIf(!ready)('git trusts the hosts, keys and certificates of the conf
     })
     const redirect = 'https://other.example.test/git/acme/net.git/info/refs?service=git-upload-pack'
     using away = origin.fault({ kind: 'git', host: CDN }, { redirect })
-    const answer = await refusalOf(mirror, `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`)
-    expect([answer.status, answer.json().code], answer.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
-    expect(answer.json().error).toContain('other.example.test is not among the allowedHosts')
+    const response = await requestRejectedModule(mirror, `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`)
+    expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
+    expect(response.json().error).toContain('other.example.test is not among the allowedHosts')
     expect([away.struck, proxy.asked]).toEqual([1, [`CONNECT ${CDN}:443`]])
   })
 
-  test('refuses an unknown host key before it logs in', async () => {
+  test('an unknown ssh host key is rejected before the login', async () => {
     await using files = await SourceFolder.make()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
     const other = await readFile(join(files.path, 'other.pub'), 'utf8')
     await files.write({ known_hosts: `[127.0.0.1]:${sshHost.port} ${other}` })
-    await using mirror = await start({ rules: private_, ...ssh({ knownHostsFile: join(files.path, 'known_hosts') }) })
+    await using mirror = await start({
+      rules: allowPrivate,
+      ...ssh({ knownHostsFile: join(files.path, 'known_hosts') }),
+    })
     const logins = sshHost.logins
-    const answer = await refusalOf(mirror, sshHost.source(net.path))
-    expect([answer.status, answer.json().code], answer.json().error).toEqual([502, 'UPSTREAM_TLS'])
-    expect(answer.json().error).toMatch(/host key of 127\.0\.0\.1:\d+ is not known.*knownHostsFile/)
+    const response = await requestRejectedModule(mirror, sshHost.source(net.path))
+    expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_TLS'])
+    expect(response.json().error).toMatch(/host key of 127\.0\.0\.1:\d+ is not known.*knownHostsFile/)
     expect(sshHost.logins).toBe(logins)
   })
 
-  test('says that the host does not accept our key', async () => {
+  test("the error points to the credentials if the ssh host rejects the mirror's key", async () => {
     await using files = await SourceFolder.make()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
-    await using mirror = await start({ rules: private_, ...ssh({ sshKeyFile: join(files.path, 'other') }) })
-    const answer = await refusalOf(mirror, sshHost.source(net.path))
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_STATUS'])
-    expect(answer.json().error).toMatch(/Permission denied.*check the credentials in hosts\.127\.0\.0\.1/)
+    await using mirror = await start({ rules: allowPrivate, ...ssh({ sshKeyFile: join(files.path, 'other') }) })
+    const response = await requestRejectedModule(mirror, sshHost.source(net.path))
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_STATUS'])
+    expect(response.json().error).toMatch(/Permission denied.*check the credentials in hosts\.127\.0\.0\.1/)
   })
 
-  test('refuses a certificate from an unknown authority, unless caFile of the host names it', async () => {
+  test("a git host's certificate from an unknown CA is rejected, unless the host's caFile has that CA", async () => {
     await using foreign = await startOrigin({ authority: await createTestAuthority() })
     foreign.serveGit('acme/net', { path: net.path })
     const location = `git::${foreign.url()}git/acme/net.git?ref=v1.0.0`
     {
-      await using mirror = await start({ rules: private_ })
-      const answer = await refusalOf(mirror, location)
-      expect([answer.status, answer.json().code], answer.json().error).toEqual([502, 'UPSTREAM_TLS'])
+      await using mirror = await start({ rules: allowPrivate })
+      const response = await requestRejectedModule(mirror, location)
+      expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_TLS'])
       expect(foreign.requests).toEqual([])
     }
     await using files = await SourceFolder.make({ 'ca.pem': foreign.caPem })
     const hosts = { [foreign.address]: { caFile: join(files.path, 'ca.pem') } }
-    await using mirror = await start({ rules: private_, hosts })
+    await using mirror = await start({ rules: allowPrivate, hosts })
     expect(await fetchModule(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
-  test('uses the configured proxy and its credentials', async () => {
+  test('git uses the configured proxy and its credentials', async () => {
     await using proxy = await startProxy(origin.port)
     const upstream = { retries: 0, proxy: `http://me:planted@127.0.0.1:${proxy.port}` }
     const location = `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`
@@ -264,14 +267,14 @@ describe.skipIf(!ready)('git trusts the hosts, keys and certificates of the conf
     expect(new Set(proxy.authorizations)).toEqual(new Set([`Basic ${btoa('me:planted')}`]))
     expect(mirror.logText).not.toContain('planted')
     proxy.status = 407
-    const answer = await refusalOf(mirror, location)
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
-    expect(answer.json().error).toMatch(/proxy/i)
+    const response = await requestRejectedModule(mirror, location)
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
+    expect(response.json().error).toMatch(/proxy/i)
   })
 })
 
-describe.skipIf(!ready)('the processes of git', () => {
-  test('run no program that the environment, a user, the system or the repository names', async () => {
+describe.skipIf(!ready)('git subprocesses', () => {
+  test('git runs no program configured by the environment, the user, the system or the repository', async () => {
     await using trap = await SourceFolder.make({
       'run.sh': { run: `#!/bin/sh\necho "$0 $*" >>"$(dirname "$0")/ran"\ncat\n` },
     })
@@ -341,17 +344,17 @@ describe.skipIf(!ready)('the processes of git', () => {
       Object.assign(process.env, before)
     }
     expect(await readdir(trap.path)).not.toContain('ran')
-    expect([strangers(), proxy.asked]).toEqual([[], []])
+    expect([forbiddenRequests(), proxy.asked]).toEqual([[], []])
   })
 
-  test('show no secret in their arguments, and end with the mirror', async () => {
+  test('git processes have no secrets in their arguments, and exit when the mirror stops', async () => {
     const login = 'planted-user:planted-password'
     origin.serveGit('acme/secret', { path: net.path, login })
     const mirror = await start({ hosts: { [HOST]: { basic: login } } })
     using _hangs = origin.fault({ kind: 'git', method: 'POST', repository: 'acme/secret' }, { hang: true })
-    const asked = askModule(mirror, publish(own('acme/secret.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
+    const request = askModule(mirror, publish(own('acme/secret.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
     await origin.until(() => origin.count('POST git acme/secret') > 0)
-    const running = await processesOf(mirror)
+    const running = await listGitProcesses(mirror)
     expect(running.length).toBeGreaterThan(1)
     for (const { command, environment } of running) {
       const [, proxyPassword = 'none'] = /terramirror:([\w-]{32})@127/.exec(environment) ?? []
@@ -362,42 +365,37 @@ describe.skipIf(!ready)('the processes of git', () => {
     for (const name of (await readdir(join(mirror.dataDir, 'tmp'))).filter(isWorkspace))
       expect((await stat(join(mirror.dataDir, 'tmp', name))).mode & 0o077).toBe(0)
     await mirror[Symbol.asyncDispose]()
-    await asked
-    expect(await processesOf(mirror)).toEqual([])
+    await request
+    expect(await listGitProcesses(mirror)).toEqual([])
     expect(mirror.logText).not.toMatch(/planted/)
   })
 
-  test('end when the mirror is killed, and the next start deletes their folders', async () => {
+  test('git processes exit when the mirror is killed, and the next start deletes their work directories', async () => {
     await using mirror = await spawnMirror({ origin })
     using _hangs = origin.fault({ kind: 'git', method: 'POST' }, { hang: true })
-    const asked = askModule(mirror, publish(own('acme/net.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
+    const request = askModule(mirror, publish(own('acme/net.git?ref=v1.0.0')), '1.0.0').catch(() => undefined)
     await origin.until(() => origin.count('POST git acme/net') > 0)
     await mirror.kill()
-    await asked
+    await request
     expect((await readdir(join(mirror.dataDir, 'tmp'))).filter(isWorkspace)).toHaveLength(1)
-    await expect.poll(() => processesOf(mirror)).toEqual([])
+    await expect.poll(() => listGitProcesses(mirror)).toEqual([])
     await mirror.start()
     expect((await readdir(join(mirror.dataDir, 'tmp'))).filter(isWorkspace)).toEqual([])
   })
 
-  test('leave no folder behind after any failure', async () => {
+  test('a failed git fetch leaves no work directory or process behind', async () => {
     await using mirror = await start()
-    for (const behaviour of [
-      { drop: true },
-      { status: 503 },
-      { torn: 0.5 },
-      { status: 200, body: 'no git' },
-    ] as const) {
-      using _fault = origin.fault({ kind: 'git', method: 'POST' }, behaviour)
-      const answer = await refusalOf(mirror, own('acme/net.git?ref=v1.0.0'))
-      expect([502, 504]).toContain(answer.status)
-      expect(answer.json().code).toMatch(/^UPSTREAM_(?:UNREACHABLE|STATUS|INVALID|TIMEOUT)$/)
+    for (const behavior of [{ drop: true }, { status: 503 }, { torn: 0.5 }, { status: 200, body: 'no git' }] as const) {
+      using _fault = origin.fault({ kind: 'git', method: 'POST' }, behavior)
+      const response = await requestRejectedModule(mirror, own('acme/net.git?ref=v1.0.0'))
+      expect([502, 504]).toContain(response.status)
+      expect(response.json().code).toMatch(/^UPSTREAM_(?:UNREACHABLE|STATUS|INVALID|TIMEOUT)$/)
     }
     expect((await readdir(join(mirror.dataDir, 'tmp'))).filter(isWorkspace)).toEqual([])
-    expect(await processesOf(mirror)).toEqual([])
+    expect(await listGitProcesses(mirror)).toEqual([])
   })
 
-  test('are started again after a lost connection', async () => {
+  test('a git fetch is retried after a dropped connection', async () => {
     await using mirror = await start({ upstream: { retries: 2 } })
     using dropped = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { drop: true })
     const module = publish(own('acme/net.git?ref=v1.0.0'))
@@ -410,8 +408,8 @@ function isWorkspace(name: string): boolean {
   return name.startsWith('work-')
 }
 
-/** The processes that a mirror started for a fetch. Their home is in its data folder. */
-async function processesOf({ dataDir }: TestMirror): Promise<{ command: string; environment: string }[]> {
+/** The processes that a mirror started for a fetch. Their HOME is in its data directory. */
+async function listGitProcesses({ dataDir }: TestMirror): Promise<{ command: string; environment: string }[]> {
   const found: { command: string; environment: string }[] = []
   for (const pid of await readdir('/proc')) {
     if (!/^\d+$/.test(pid)) continue

@@ -14,9 +14,9 @@ import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts
 import { MAIN } from '../../../programs.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 
-/*
- * Long histories and large files. `npm run test:large` runs them at full size: 200 MB of history, a module of 100 MB. Only
- * then memory is checked, because smaller sizes do not show in the memory of Node.js.
+/**
+ * Tests long histories and large files. `npm run test:large` uses the full size: 200 MB of history and a 100 MB module.
+ * Memory is checked only then, because smaller sizes have no visible effect on Node.js.
  */
 
 const MB = 1_000_000
@@ -26,7 +26,7 @@ const MODULE_MB = HEAVY ? 100 : 1
 /** Garbage that V8 may keep: 66 MB and 42 MB were measured. Far less than the module. */
 const MAX_GROWTH_MB = 80
 /** With the same flag as `npm start` and the image. Without it V8 keeps more garbage, whatever the module's size. */
-const AS_STARTED = [process.execPath, '--max-semi-space-size=2', MAIN] as const
+const PRODUCTION_COMMAND = [process.execPath, '--max-semi-space-size=2', MAIN] as const
 const ready = gitHttpBackend() !== undefined
 
 let origin: TestOrigin
@@ -58,7 +58,7 @@ afterAll(async () => {
 })
 
 describe.skipIf(!ready)('large modules', () => {
-  test('are fetched without their history if the server supports that, else with it', async () => {
+  test('a module is fetched with a shallow clone if the server supports that, and otherwise with its history', async () => {
     await using mirror = await spawnMirror({ origin })
     await untilCached(mirror, 'acme/long/aws')
     expect(await receivedMb(mirror)).toBeLessThan(3)
@@ -68,18 +68,18 @@ describe.skipIf(!ready)('large modules', () => {
     if (HEAVY) expect(await growthMb(mirror, before)).toBeLessThan(MAX_GROWTH_MB)
   }, 300_000)
 
-  test('are refused above the size limit, and leave nothing behind', async () => {
+  test('a module above the size limit is rejected and leaves no files', async () => {
     await using mirror = await spawnMirror({ origin, config: { archives: { maxArchiveSize: '5MB' } } })
-    const answer = await askModule(mirror, 'acme/dumb/aws', '1.0.0')
-    expect([answer.status, answer.json().code], answer.body.toString()).toEqual([502, 'UPSTREAM_TOO_LARGE'])
-    expect(answer.json().error).toMatch(/registry\.example\.test sends more than the limit of 5000000 bytes/)
+    const response = await askModule(mirror, 'acme/dumb/aws', '1.0.0')
+    expect([response.status, response.json().code], response.body.toString()).toEqual([502, 'UPSTREAM_TOO_LARGE'])
+    expect(response.json().error).toMatch(/registry\.example\.test sends more than the limit of 5000000 bytes/)
     expect((await readdir(join(mirror.dataDir, 'tmp'))).filter((name) => name.startsWith('work-'))).toEqual([])
   }, 300_000)
 
   test.runIf(HEAVY)(
-    'need little memory while they are fetched, packed and served',
+    'a large module needs little memory while it is fetched, packed and served',
     async () => {
-      await using mirror = await spawnMirror({ origin, program: AS_STARTED })
+      await using mirror = await spawnMirror({ origin, program: PRODUCTION_COMMAND })
       await untilCached(mirror, 'acme/long/aws')
       const before = await peakMb(mirror)
       const path = await untilCached(mirror, 'acme/large/aws')
@@ -90,7 +90,7 @@ describe.skipIf(!ready)('large modules', () => {
     300_000,
   )
 
-  test('do not block other requests while they are packed', async () => {
+  test('packing a large module does not block the event loop', async () => {
     const bytes = randomBytes(2 * MB)
     const file = {
       size: bytes.length,
@@ -107,15 +107,15 @@ describe.skipIf(!ready)('large modules', () => {
     }
     await using blob = await new MemoryBlobStore().create()
     const others = new AbortController()
-    let turns = 0
+    let ticks = 0
     const packing = packModule(tree, blob, new AbortController().signal).finally(() => others.abort())
     while (!others.signal.aborted) {
       await new Promise((resolve) => setImmediate(resolve))
-      turns++
+      ticks++
     }
     await packing
-    // Other work runs between the pieces.
-    expect(turns).toBeGreaterThanOrEqual(8)
+    // Other work runs between the chunks.
+    expect(ticks).toBeGreaterThanOrEqual(8)
   })
 })
 

@@ -31,7 +31,7 @@ afterAll(async () => {
   await opened.disposeAsync()
 })
 
-/** The routes as the document of the mirror itself has them. */
+/** The routes in the mirror's own OpenAPI document. */
 async function routes(): Promise<{ method: string; path: string }[]> {
   const { json } = await askAdmin(mirror, '/openapi.json')
   return Object.entries<object>(json.paths).flatMap(([path, operations]) =>
@@ -42,8 +42,8 @@ async function routes(): Promise<{ method: string; path: string }[]> {
   )
 }
 
-describe('access', () => {
-  test('no route of a running mirror answers without the token, or with another one', async () => {
+describe('admin API access', () => {
+  test('every admin route returns 401 without the token or with a wrong token', async () => {
     const all = await routes()
     expect(all.length).toBeGreaterThan(18)
     for (const { method, path } of all) {
@@ -54,24 +54,24 @@ describe('access', () => {
     }
   })
 
-  test('the public listener has none of them, with the token or without', async () => {
+  test('the public listener serves no admin route, even with the admin token', async () => {
     const authorization = `Bearer ${await readToken(mirror)}`
     for (const { method, path } of await routes()) {
-      const answer = await mirror.ask(path, { method, headers: { authorization } })
+      const response = await mirror.ask(path, { method, headers: { authorization } })
       const nowhere = await mirror.ask('/nowhere/at/all', { method, headers: { authorization } })
-      expect({ method, path, status: answer.status }).toEqual({ method, path, status: nowhere.status })
-      expect(answer.status).toBe(method === 'GET' ? 404 : 405)
-      expect(answer.headers['www-authenticate']).toBeUndefined()
+      expect({ method, path, status: response.status }).toEqual({ method, path, status: nowhere.status })
+      expect(response.status).toBe(method === 'GET' ? 404 : 405)
+      expect(response.headers['www-authenticate']).toBeUndefined()
     }
   })
 
-  test('and the admin listener has nothing of the public one but the metrics', async () => {
+  test('the admin listener does not serve the home page, health check or provider routes', async () => {
     for (const path of ['//', '//healthz', `//providers/${HOST}/acme/widget/index.json`]) {
       expect((await askAdmin(mirror, path)).status).toBe(404)
     }
   })
 
-  test('the token is made once, for this user alone, and is in no log and no metric', async () => {
+  test('the admin token is generated once with mode 0600, and appears in no log or metric', async () => {
     const file = join(mirror.dataDir, 'state', 'admin-token')
     const token = await readToken(mirror)
     expect(token).toMatch(/^[\w-]{43}$/)
@@ -82,15 +82,15 @@ describe('access', () => {
     expect(`${mirror.logText}${await mirror.metrics()}`.includes(token)).toBe(false)
   })
 
-  test('a configured token is the only one, and none is made', async () => {
+  test('a configured admin token is accepted, and no token file is generated', async () => {
     await using other = await startMirror({ origin, config: { admin: { token: 'chosen' } } })
     expect((await askAdmin(other, '/stats', { token: 'chosen' })).status).toBe(200)
     await expect(stat(join(other.dataDir, 'state', 'admin-token'))).rejects.toThrow('ENOENT')
   })
 })
 
-describe('what it answers', () => {
-  test('is about what is really held: packages, origins, statistics, an explanation', async () => {
+describe('admin API operations', () => {
+  test('the packages, origins, stats and explain routes reflect the cache contents', async () => {
     const { json: page } = await askAdmin(mirror, '/packages?q=widget')
     expect(page.items).toMatchObject([{ item: ITEM, authentication: { rule: 'signed-checksums' } }])
     const { json: origins } = await askAdmin(mirror, '/origins')
@@ -101,7 +101,7 @@ describe('what it answers', () => {
     expect(explanation.findings.length).toBeGreaterThan(1)
   })
 
-  test('warm brings what is asked for, tells how by events, and is one line of the audit', async () => {
+  test('warm caches the requested provider, streams job events, and writes an audit entry', async () => {
     await origin.publish({ provider: 'acme/gadget', version: '2.0.0', platforms: ['linux_amd64'] })
     const body = { providers: [{ source: `${HOST}/acme/gadget`, version: '~> 2.0' }], platforms: ['linux_amd64'] }
     const plan = await askAdmin(mirror, '/warm', { method: 'POST', body: { ...body, dryRun: true } })
@@ -115,7 +115,7 @@ describe('what it answers', () => {
     expect(audit).toContain(`"action":"warm","target":"1 providers: job ${json.id}","result":"done"`)
   })
 
-  test('what is pinned stays in a purge, until the set is deleted', async () => {
+  test('purge keeps pinned items until their pin set is deleted', async () => {
     const path = '/packages/registry.example.test/acme/widget/1.0.0'
     const body = { items: [`${HOST}/acme/widget 1.0.0`] }
     const pinned = await askAdmin(mirror, '/pins/release', { method: 'PUT', body })
@@ -127,7 +127,7 @@ describe('what it answers', () => {
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('a set of pins of nothing, or of what is no item, is refused with every reason', async () => {
+  test('an empty or invalid pin set is rejected, with all its problems listed', async () => {
     const put = (body: unknown) => askAdmin(mirror, '/pins/none', { method: 'PUT', body })
     expect(await put({})).toMatchObject({ status: 400, json: { code: 'REQUEST_INVALID' } })
     const { json } = await put({ items: ['a', 'b/c/d e'] })
@@ -137,13 +137,13 @@ describe('what it answers', () => {
     expect(lockFile).toMatchObject({ status: 400, json: { code: 'CONFIGURATION_FILE_INVALID' } })
   })
 
-  test('verify hashes what is cached, as a job', async () => {
+  test('verify runs as a job that completes', async () => {
     const { json } = await askAdmin(mirror, '/verify', { method: 'POST', body: { prefix: HOST } })
     const { text } = await askAdmin(mirror, `/jobs/${json.id}/events`)
     expect(text).toMatch(/"state":"done".*\n\n$/)
   })
 
-  test('refresh asks the origin for its list', async () => {
+  test('refresh fetches the version list from the origin and reports new versions', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
     const body = { address: `${HOST}/acme/widget` }
     const { json } = await askAdmin(mirror, '/refresh', { method: 'POST', body })
@@ -151,7 +151,7 @@ describe('what it answers', () => {
   })
 })
 
-test('what the mirror really answers, on every route, is as its own document says', async () => {
+test("admin API responses conform to the mirror's OpenAPI document", async () => {
   const document = (await askAdmin(mirror, '/openapi.json')).json
   const check = createDocumentCheck(document)
   await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
@@ -160,7 +160,7 @@ test('what the mirror really answers, on every route, is as its own document say
   await askAdmin(mirror, `/jobs/${job.id}/events`)
   const provider = { template: '/packages/{origin}/{namespace}/{type}', path: `/packages/${HOST}/acme/widget` }
   const module = { template: '/modules/{origin}/{namespace}/{name}/{system}', path: `/modules/${HOST}/acme/net/aws` }
-  const asks: [method: string, template: string, path: string, body?: unknown][] = [
+  const requests: [method: string, template: string, path: string, body?: unknown][] = [
     ['get', '/packages', '/packages'],
     ['get', '/modules', '/modules'],
     ['get', '/stats', '/stats'],
@@ -186,7 +186,7 @@ test('what the mirror really answers, on every route, is as its own document say
     ['delete', module.template, module.path],
   ]
   const wrong: string[] = []
-  for (const [method, template, path, body] of asks) {
+  for (const [method, template, path, body] of requests) {
     const { status, json } = await askAdmin(mirror, path, { method: method.toUpperCase(), body })
     const problems = check({ template: `/admin/api/v1${template}`, method, status, json })
     wrong.push(...problems.map((problem) => `${method} ${path} (${status}): ${problem}`))
@@ -196,25 +196,25 @@ test('what the mirror really answers, on every route, is as its own document say
   await askAdmin(mirror, '/pins/checked', { method: 'DELETE' })
 })
 
-test('generated requests never give 500, whatever is cached, and the mirror goes on', async () => {
+test('fuzzed admin requests never cause a 500, and the mirror keeps serving', async () => {
   const { json: document } = await askAdmin(mirror, '/openapi.json')
   const token = await readToken(mirror)
   const property = fc.asyncProperty(wildRequest(document), async ({ method, path, headers, body }) => {
     const hasBody = body !== undefined && body !== '' && method !== 'GET' && method !== 'HEAD'
     const options = { method, headers, token, ...(hasBody ? { body } : {}) }
-    const answer = await openAdmin(mirror, `/${path}`, options)
-    const isStream = answer.headers['content-type'] === 'text/event-stream'
-    if (isStream) answer.destroy()
-    else await answer.toArray()
-    expect([200, 201, 202, 204, 400, 404, 405, 409, 422, 502, 503, 504]).toContain(answer.statusCode)
+    const response = await openAdmin(mirror, `/${path}`, options)
+    const isStream = response.headers['content-type'] === 'text/event-stream'
+    if (isStream) response.destroy()
+    else await response.toArray()
+    expect([200, 201, 202, 204, 400, 404, 405, 409, 422, 502, 503, 504]).toContain(response.statusCode)
   })
   await fc.assert(property, { numRuns: 400 })
   expect(mirror.logLines.filter(({ level }) => level === 'error').map(({ err }) => err)).toEqual([])
   expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 }, 180_000)
 
-describe('where it listens', () => {
-  test('on a socket for this user alone, without TLS; what a killed process left is replaced', async () => {
+describe('the admin listener', () => {
+  test('listens on an owner-only Unix socket without TLS, and replaces a stale socket file', async () => {
     const config = { admin: { listen: { socket: './run/admin.sock' } } }
     await using other = await spawnMirror({ origin, config })
     const path = join(other.folder, 'run', 'admin.sock')
@@ -233,19 +233,19 @@ describe('where it listens', () => {
     expect((await askAdmin(other, '/stats')).status).toBe(200)
   })
 
-  test('on loopback in plain http behind a front that ends TLS', async () => {
+  test('uses plain http on loopback if TLS is off', async () => {
     await using other = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
     expect(other.adminUrl).toMatch(/^http:\/\/localhost:\d+\/$/)
     expect((await askAdmin(other, '/stats')).status).toBe(200)
   })
 
-  test('nowhere, if the configuration says so', async () => {
+  test('`admin: off` disables the admin listener and creates no token', async () => {
     await using other = await startMirror({ origin, config: { admin: 'off' } })
     expect(other.adminUrl).toBe('')
     await expect(stat(join(other.dataDir, 'state', 'admin-token'))).rejects.toThrow('ENOENT')
   })
 
-  test('a port that is taken ends the start with what to do', async () => {
+  test('startup fails with a remedy if the admin port is in use', async () => {
     await using taken = createServer().listen(0, '127.0.0.1')
     await once(taken, 'listening')
     const address = taken.address()
@@ -256,7 +256,7 @@ describe('where it listens', () => {
     )
   })
 
-  test('a token file that contains no token ends the start with what to do', async () => {
+  test('startup fails with a remedy if the admin token file contains no valid token', async () => {
     await using other = await startMirror({ origin })
     await writeFile(join(other.dataDir, 'state', 'admin-token'), 'two words\n')
     await expect(other.restart()).rejects.toThrow(
@@ -268,9 +268,9 @@ describe('where it listens', () => {
   })
 })
 
-test('the first response after a restart already knows every job', async () => {
+test('all earlier jobs are available in the first response after a restart', async () => {
   await using other = await startMirror({ origin, config: { admin: { listen: { socket: './admin.sock' } } } })
-  // The jobs are read oldest first, so many of them leave time to ask for the newest.
+  // Jobs are loaded oldest first, so with many jobs the request for the newest arrives before it is loaded.
   let newest = ''
   for (let count = 0; count < 100; count++) {
     newest = (await askAdmin(other, '/verify', { method: 'POST', body: {} })).json.id
@@ -281,7 +281,7 @@ test('the first response after a restart already knows every job', async () => {
   expect(list.json.items).toHaveLength(100)
 })
 
-test('SIGTERM ends streams of events in good order, and the process right after', async () => {
+test('SIGTERM closes job event streams cleanly, and the process then exits promptly', async () => {
   await using other = await spawnMirror({ origin })
   origin.fault({ kind: 'archive' }, { trickle: 20_000 })
   await origin.publish({ provider: 'acme/slow', version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 900_000 })

@@ -22,18 +22,18 @@ afterEach(() => origin[Symbol.asyncDispose]())
 
 const config = { admin: { listen: { socket: './admin/admin.sock' } } }
 
-describe('an operator', () => {
-  test('replaces a re-released version: first both digests, with a yes clients get the new files', async () => {
+describe('refresh, verify and purge', () => {
+  test('refresh reports both digests of a re-released version, and replaces its files only with `accept`', async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config, now: clock.now })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const request = { address: NAME, version: '1.0.0' }
 
-    const refused = await askAdmin(mirror, '/refresh', { method: 'POST', body: request })
-    expect(refused.status).toBe(409)
-    expect(JSON.stringify(refused.json)).toContain(first.package('linux_amd64').sha256)
-    expect(JSON.stringify(refused.json)).toContain(second.package('linux_amd64').sha256)
+    const rejected = await askAdmin(mirror, '/refresh', { method: 'POST', body: request })
+    expect(rejected.status).toBe(409)
+    expect(JSON.stringify(rejected.json)).toContain(first.package('linux_amd64').sha256)
+    expect(JSON.stringify(rejected.json)).toContain(second.package('linux_amd64').sha256)
     expect(await digestsIn(mirror)).toEqual(digestsOf(first))
 
     const explained = await askAdmin(mirror, `/explain?address=${NAME}&version=1.0.0`)
@@ -50,7 +50,7 @@ describe('an operator', () => {
     expect(await digestsIn(mirror)).toEqual(digestsOf(second))
   })
 
-  test('kills the mirror in the midst of it: the old files or the new ones, never some of each', {
+  test('a crash while a release is replaced leaves either the old or the new files, never a mix', {
     timeout: 60_000,
   }, async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -58,25 +58,25 @@ describe('an operator', () => {
     for (const platform of ['linux_amd64', 'darwin_arm64']) await mirror.archive('acme/widget', '1.0.0', platform)
     const second = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const signed = origin.count('signature')
-    const asked = askAdmin(mirror, '/refresh', {
+    const request = askAdmin(mirror, '/refresh', {
       method: 'POST',
       body: { address: NAME, version: '1.0.0', accept: true },
     }).catch(() => undefined)
     await origin.until(() => origin.count('signature') > signed && origin.inFlight === 0)
     await mirror.kill()
-    await asked
+    await request
     await mirror.start()
-    const told = await digestsIn(mirror)
-    const current = [first, second].find((release) => isDeepStrictEqual(digestsOf(release), told))
+    const served = await digestsIn(mirror)
+    const current = [first, second].find((release) => isDeepStrictEqual(digestsOf(release), served))
     expect(current).toBeDefined()
     for (const platform of ['linux_amd64', 'darwin_arm64']) {
       const archive = await mirror.archive('acme/widget', '1.0.0', platform)
-      expect([archive.status, sha256(archive.body)]).toEqual([200, told[platform]])
+      expect([archive.status, sha256(archive.body)]).toEqual([200, served[platform]])
     }
     console.info(`killed with the ${current === first ? 'old' : 'new'} generation in service`)
   })
 
-  test('verifies: a damaged archive is fetched again; purges: it is gone and comes again', async () => {
+  test('verify fetches a damaged archive again, and a purged archive is fetched on the next request', async () => {
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config })
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')

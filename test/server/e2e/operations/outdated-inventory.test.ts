@@ -6,9 +6,9 @@ import { HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
 
-/*
- * A backup of a running mirror can have an inventory that is older than its records. The next start corrects that in the
- * background, and commands must be right before it has finished.
+/**
+ * A backup of a running mirror can have an inventory that is older than its records. The next start corrects the
+ * inventory in the background, and commands must give correct results before that has finished.
  */
 
 const WIDGET = `${HOST}/acme/widget`
@@ -48,7 +48,7 @@ test('export includes an item that the inventory lacked', async () => {
   expect(JSON.parse(stdout)).toMatchObject({ items: 1 })
 })
 
-test('warm does not report such an item as evicted', async () => {
+test('warm does not report an item as evicted because an outdated inventory lacks it', async () => {
   await restartWithOutdatedInventory()
   const { code, stdout } = await run('warm', `${WIDGET}@1.0.0`, '--platform', PLATFORM)
   expect(code, stdout).toBe(0)

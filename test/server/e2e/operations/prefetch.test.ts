@@ -17,8 +17,8 @@ const LINUX = 'linux_amd64'
 const PURGE = `DELETE /packages/${DEFAULT_HOSTS[0]}/${PROVIDER}`
 const DAY = 86_400_000
 
-/** A mirror that checks all the time, and from which a client has installed version 1.0.0, of 400 kB. */
-async function openStage(configure: (keyId: string) => Record<string, unknown> = () => ({})) {
+/** Starts a mirror that prefetches every 100 ms, and from which a client has installed version 1.0.0 (400 kB). */
+async function startPrefetchingMirror(configure: (keyId: string) => Record<string, unknown> = () => ({})) {
   await using opened = new AsyncDisposableStack()
   const origin = opened.use(await startOrigin())
   const clock = new TestClock()
@@ -41,95 +41,95 @@ async function openStage(configure: (keyId: string) => Record<string, unknown> =
   return Object.assign(opened.move(), { origin, mirror, clock, publish, install, cachedAfterCheck, figures })
 }
 
-test('a new version is cached for the used platform before anybody asks, and its use counts once', async () => {
-  await using stage = await openStage()
-  const { size } = (await stage.publish('1.1.0')).package(LINUX).body
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
-  await stage.mirror.restart()
-  await expect.poll(stage.figures).toEqual({ fetched: 1, used: 0, unusedBytes: size })
-  for (let i = 0; i < 2; i++) expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
-  expect(await stage.figures()).toEqual({ fetched: 1, used: 1, unusedBytes: 0 })
-  expect(await stage.mirror.metrics()).toContain('\nterramirror_prefetch_used_total 1\n')
+test('a new version is prefetched for the platform in use, and its use is counted once', async () => {
+  await using testbed = await startPrefetchingMirror()
+  const { size } = (await testbed.publish('1.1.0')).package(LINUX).body
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  await testbed.mirror.restart()
+  await expect.poll(testbed.figures).toEqual({ fetched: 1, used: 0, unusedBytes: size })
+  for (let i = 0; i < 2; i++) expect((await testbed.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+  expect(await testbed.figures()).toEqual({ fetched: 1, used: 1, unusedBytes: 0 })
+  expect(await testbed.mirror.metrics()).toContain('\nterramirror_prefetch_used_total 1\n')
 })
 
-test('a download by doctor does not count as a use', async ({ signal }) => {
-  await using stage = await openStage()
-  await stage.publish('1.1.0')
-  await stage.cachedAfterCheck()
-  const url = new URL(stage.mirror.archivePath(PROVIDER, '1.1.0', LINUX), stage.mirror.url)
+test('a download by doctor does not count as a use of a prefetched archive', async ({ signal }) => {
+  await using testbed = await startPrefetchingMirror()
+  await testbed.publish('1.1.0')
+  await testbed.cachedAfterCheck()
+  const url = new URL(testbed.mirror.archivePath(PROVIDER, '1.1.0', LINUX), testbed.mirror.url)
   expect((await requestMirror(url, {}, signal)).status).toBe(200)
   expect((await requestMirror(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
-  expect(await stage.figures()).toMatchObject({ fetched: 1, used: 0 })
+  expect(await testbed.figures()).toMatchObject({ fetched: 1, used: 0 })
 })
 
-test('after an outage, the newest release of the used major version and the newest of all are fetched', async () => {
-  await using stage = await openStage()
-  const outage = stage.origin.fault({}, { status: 503 })
-  for (const version of ['0.9.0', '1.9.0', '1.10.0', '2.0.0', '3.0.0', '4.0.0-beta1']) await stage.publish(version)
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
+test('after an outage, prefetch gets the newest release overall and the newest of the major version in use', async () => {
+  await using testbed = await startPrefetchingMirror()
+  const outage = testbed.origin.fault({}, { status: 503 })
+  for (const version of ['0.9.0', '1.9.0', '1.10.0', '2.0.0', '3.0.0', '4.0.0-beta1']) await testbed.publish(version)
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0'])
   outage.clear()
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.10.0', '3.0.0'])
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.10.0', '3.0.0'])
 })
 
-test('the newest release that has the used platform is fetched', async () => {
-  await using stage = await openStage()
-  await stage.publish('1.2.0', { platforms: ['darwin_arm64'] })
-  await stage.publish('1.1.0')
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+test('prefetch gets the newest release that has the platform in use', async () => {
+  await using testbed = await startPrefetchingMirror()
+  await testbed.publish('1.2.0', { platforms: ['darwin_arm64'] })
+  await testbed.publish('1.1.0')
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
 })
 
-test('an origin whose list takes 9 seconds is prefetched from', async () => {
-  await using stage = await openStage(() => ({ prefetch: { every: '2s' } }))
-  stage.origin.fault({ kind: 'versions' }, { delayMs: 9000 })
-  await stage.publish('1.1.0')
-  await expect.poll(stage.figures, { timeout: 40_000 }).toMatchObject({ fetched: 1 })
+test('prefetch works with an origin whose version list takes 9 seconds', async () => {
+  await using testbed = await startPrefetchingMirror(() => ({ prefetch: { every: '2s' } }))
+  testbed.origin.fault({ kind: 'versions' }, { delayMs: 9000 })
+  await testbed.publish('1.1.0')
+  await expect.poll(testbed.figures, { timeout: 40_000 }).toMatchObject({ fetched: 1 })
 })
 
 test('a prefetch that was cached just before a crash is counted once', async () => {
-  await using stage = await openStage(() => ({ prefetch: { every: '1h' } }))
-  await stage.publish('1.1.0')
-  await stage.install('1.1.0')
+  await using testbed = await startPrefetchingMirror(() => ({ prefetch: { every: '1h' } }))
+  await testbed.publish('1.1.0')
+  await testbed.install('1.1.0')
   const running = `${DEFAULT_HOSTS[0]}/${PROVIDER} 1.1.0 ${LINUX}`
   const state = JSON.stringify({ format: 1, fetched: 0, used: 0, unused: [], running })
-  await mkdir(`${stage.mirror.dataDir}/state/records`, { recursive: true })
-  await writeFile(`${stage.mirror.dataDir}/state/records/prefetch.json`, state)
-  await stage.mirror.reload({ prefetch: { every: '100ms' } })
-  await stage.mirror.restart()
-  await stage.cachedAfterCheck()
-  expect(await stage.figures()).toMatchObject({ fetched: 1 })
+  await mkdir(`${testbed.mirror.dataDir}/state/records`, { recursive: true })
+  await writeFile(`${testbed.mirror.dataDir}/state/records/prefetch.json`, state)
+  await testbed.mirror.reload({ prefetch: { every: '100ms' } })
+  await testbed.mirror.restart()
+  await testbed.cachedAfterCheck()
+  expect(await testbed.figures()).toMatchObject({ fetched: 1 })
 })
 
-test('a falsified archive is not cached, and does not stop the others', async () => {
-  await using stage = await openStage()
-  stage.origin.fault({ kind: 'archive', version: '1.1.0' }, { wrongBytes: true })
-  for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '2.0.0'])
+test('prefetch does not cache a tampered archive, and continues with the other versions', async () => {
+  await using testbed = await startPrefetchingMirror()
+  testbed.origin.fault({ kind: 'archive', version: '1.1.0' }, { wrongBytes: true })
+  for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '2.0.0'])
 })
 
 test('a stop does not wait for a stalled prefetch, and the next start completes it', async () => {
-  await using stage = await openStage()
-  const stall = stage.origin.fault({ kind: 'archive', times: 1 }, { stall: 1_000 })
-  await stage.publish('1.1.0')
+  await using testbed = await startPrefetchingMirror()
+  const stall = testbed.origin.fault({ kind: 'archive', times: 1 }, { stall: 1_000 })
+  await testbed.publish('1.1.0')
   await expect.poll(() => stall.struck).toBe(1)
-  await stage.mirror.restart()
-  expect(stage.mirror.logText).not.toContain('could not prefetch')
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  await testbed.mirror.restart()
+  expect(testbed.mirror.logText).not.toContain('could not prefetch')
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
 })
 
-test('a provider is no longer watched 30 days after its last download, whatever was prefetched since', async () => {
-  await using stage = await openStage()
-  stage.clock.advance(29 * DAY)
-  await stage.publish('1.1.0')
-  await stage.cachedAfterCheck()
-  stage.clock.advance(2 * DAY)
-  await stage.cachedAfterCheck()
-  await stage.publish('1.2.0')
-  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+test('prefetch ignores a provider 30 days after its last client download, despite later prefetches', async () => {
+  await using testbed = await startPrefetchingMirror()
+  testbed.clock.advance(29 * DAY)
+  await testbed.publish('1.1.0')
+  await testbed.cachedAfterCheck()
+  testbed.clock.advance(2 * DAY)
+  await testbed.cachedAfterCheck()
+  await testbed.publish('1.2.0')
+  expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
 })
 
 test('a new version of a module is prefetched too', async () => {
-  await using stage = await openStage()
-  const { origin, mirror } = stage
+  await using testbed = await startPrefetchingMirror()
+  const { origin, mirror } = testbed
   const module = 'acme/net/aws'
   const location = `https://${DEFAULT_HOSTS[0]}/net.zip`
   origin.page(DEFAULT_HOSTS[0], '/net.zip', {
@@ -140,166 +140,169 @@ test('a new version of a module is prefetched too', async () => {
   origin.publishModule({ module, version: '1.0.0', location })
   await fetchModule(mirror, module, '1.0.0')
   origin.publishModule({ module, version: '1.1.0', location })
-  await expect.poll(stage.figures).toMatchObject({ fetched: 1, used: 0 })
+  await expect.poll(testbed.figures).toMatchObject({ fetched: 1, used: 0 })
   origin.fault({}, { status: 503 })
   await fetchModule(mirror, module, '1.1.0')
-  expect(await stage.figures()).toMatchObject({ fetched: 1, used: 1 })
+  expect(await testbed.figures()).toMatchObject({ fetched: 1, used: 1 })
 })
 
-test.each([{ prefetch: undefined }, { prefetch: {}, mode: 'sealed' }])('it is off with %o', async (config) => {
-  await using origin = await startOrigin()
-  await using mirror = await startMirror({ origin, config })
-  expect((await askAdmin(mirror, '/stats')).json).not.toHaveProperty('prefetch')
-})
+test.each([{ prefetch: undefined }, { prefetch: {}, mode: 'sealed' }])(
+  'prefetch is disabled with %o',
+  async (config) => {
+    await using origin = await startOrigin()
+    await using mirror = await startMirror({ origin, config })
+    expect((await askAdmin(mirror, '/stats')).json).not.toHaveProperty('prefetch')
+  },
+)
 
-describe('the share of archives.maxSize', () => {
+describe('the prefetch quota (maxPercent of archives.maxSize)', () => {
   const roomForOne = () => ({ archives: { maxSize: '60MB' }, prefetch: { every: '100ms', maxPercent: 1 } })
 
-  test('is freed by a newer version of the same series, or by a client', async () => {
-    await using stage = await openStage(roomForOne)
-    for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
-    await stage.publish('1.2.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.2.0'])
-    await stage.install('1.2.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.2.0', '2.0.0'])
+  test('the prefetch quota is freed when a newer version replaces an archive or a client uses it', async () => {
+    await using testbed = await startPrefetchingMirror(roomForOne)
+    for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    await testbed.publish('1.2.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.2.0'])
+    await testbed.install('1.2.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.2.0', '2.0.0'])
   })
 
-  test('holds for an archive that is larger than expected, which is not fetched again', async () => {
-    await using stage = await openStage(roomForOne)
-    await stage.publish('1.1.0', { archiveBytes: 900_000 })
-    await stage.cachedAfterCheck()
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
-    expect(stage.origin.count('archive')).toBe(2)
+  test('an unexpectedly large archive that exceeds the prefetch quota is dropped and not fetched again', async () => {
+    await using testbed = await startPrefetchingMirror(roomForOne)
+    await testbed.publish('1.1.0', { archiveBytes: 900_000 })
+    await testbed.cachedAfterCheck()
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0'])
+    expect(testbed.origin.count('archive')).toBe(2)
   })
 
-  test('a release with a bad signature does not cost the good prefetched one', async () => {
-    await using stage = await openStage(roomForOne)
-    await stage.publish('1.1.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
-    stage.origin.fault({ kind: 'signature', version: '1.2.0' }, { wrongBytes: true })
-    await stage.publish('1.2.0')
-    await stage.cachedAfterCheck()
-    stage.origin.withdraw(PROVIDER, '1.2.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  test('a release with a bad signature does not evict the valid prefetched release', async () => {
+    await using testbed = await startPrefetchingMirror(roomForOne)
+    await testbed.publish('1.1.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    testbed.origin.fault({ kind: 'signature', version: '1.2.0' }, { wrongBytes: true })
+    await testbed.publish('1.2.0')
+    await testbed.cachedAfterCheck()
+    testbed.origin.withdraw(PROVIDER, '1.2.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('a hidden release does not replace the one that clients may install', async () => {
-    await using stage = await openStage(() => ({ ...roomForOne(), policy: { minimumAge: '3d' } }))
-    await stage.publish('1.1.0')
-    await stage.cachedAfterCheck()
-    stage.clock.advance(4 * DAY)
-    await stage.publish('1.2.0')
-    await stage.cachedAfterCheck()
-    expect((await stage.install('1.2.0')).status).toBe(404)
-    expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+  test('a release that the policy still hides does not replace an installable prefetched release', async () => {
+    await using testbed = await startPrefetchingMirror(() => ({ ...roomForOne(), policy: { minimumAge: '3d' } }))
+    await testbed.publish('1.1.0')
+    await testbed.cachedAfterCheck()
+    testbed.clock.advance(4 * DAY)
+    await testbed.publish('1.2.0')
+    await testbed.cachedAfterCheck()
+    expect((await testbed.install('1.2.0')).status).toBe(404)
+    expect((await testbed.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
   })
 
-  test('a prefetch that is too large for the share evicts nothing that clients use', async () => {
-    await using stage = await openStage(() => ({ archives: { maxSize: '20MB' } }))
+  test('a prefetch that exceeds the quota evicts nothing that clients use', async () => {
+    await using testbed = await startPrefetchingMirror(() => ({ archives: { maxSize: '20MB' } }))
     // All are published first, because a client may join a prefetch's request for an older list.
     const others = ['0.4.0', '0.3.0', '0.2.0', '0.1.0']
-    for (const version of others) await stage.publish(version, { archiveBytes: 3e6, provider: 'acme/other' })
+    for (const version of others) await testbed.publish(version, { archiveBytes: 3e6, provider: 'acme/other' })
     for (const version of others) {
-      stage.clock.advance(600_000)
-      expect((await stage.mirror.archive('acme/other', version, LINUX)).status).toBe(200)
+      testbed.clock.advance(600_000)
+      expect((await testbed.mirror.archive('acme/other', version, LINUX)).status).toBe(200)
     }
-    await stage.install('1.0.0')
-    stage.clock.advance(DAY)
-    const before = await stage.cachedAfterCheck()
-    await stage.publish('1.1.0', { archiveBytes: 15e6 })
-    expect(await stage.cachedAfterCheck()).toEqual(before)
+    await testbed.install('1.0.0')
+    testbed.clock.advance(DAY)
+    const before = await testbed.cachedAfterCheck()
+    await testbed.publish('1.1.0', { archiveBytes: 15e6 })
+    expect(await testbed.cachedAfterCheck()).toEqual(before)
   })
 
-  test('a smaller share holds after a restart', async () => {
-    await using stage = await openStage()
-    for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
-    await stage.cachedAfterCheck()
-    await stage.mirror.reload(roomForOne())
-    await stage.mirror.restart()
-    await stage.cachedAfterCheck()
-    expect((await stage.figures()).unusedBytes).toBeLessThan(630_000)
+  test('a reduced prefetch quota is enforced after a restart', async () => {
+    await using testbed = await startPrefetchingMirror()
+    for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
+    await testbed.cachedAfterCheck()
+    await testbed.mirror.reload(roomForOne())
+    await testbed.mirror.restart()
+    await testbed.cachedAfterCheck()
+    expect((await testbed.figures()).unusedBytes).toBeLessThan(630_000)
   })
 
-  test('an evicted version comes back if its successor is withdrawn', async () => {
-    await using stage = await openStage(roomForOne)
-    await stage.publish('1.1.0')
-    await stage.cachedAfterCheck()
-    stage.origin.fault({ kind: 'archive', version: '1.2.0' }, { wrongBytes: true })
-    await stage.publish('1.2.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
-    stage.origin.withdraw(PROVIDER, '1.2.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  test('an evicted version is prefetched again if its successor is withdrawn', async () => {
+    await using testbed = await startPrefetchingMirror(roomForOne)
+    await testbed.publish('1.1.0')
+    await testbed.cachedAfterCheck()
+    testbed.origin.fault({ kind: 'archive', version: '1.2.0' }, { wrongBytes: true })
+    await testbed.publish('1.2.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0'])
+    testbed.origin.withdraw(PROVIDER, '1.2.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('does not limit a client that joins the download', async () => {
-    await using stage = await openStage(roomForOne)
-    const slow = stage.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 1_000 })
-    const { size } = (await stage.publish('1.1.0', { archiveBytes: 900_000 })).package(LINUX).body
+  test('the prefetch quota does not limit a client that joins the download', async () => {
+    await using testbed = await startPrefetchingMirror(roomForOne)
+    const slow = testbed.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 1_000 })
+    const { size } = (await testbed.publish('1.1.0', { archiveBytes: 900_000 })).package(LINUX).body
     await expect.poll(() => slow.struck).toBe(1)
-    expect((await stage.install('1.1.0')).body).toHaveLength(size)
+    expect((await testbed.install('1.1.0')).body).toHaveLength(size)
   })
 })
 
-describe('purges', () => {
-  test('a purged version that a client had used stays away, also after a restart, until usedWithin has passed', async () => {
-    await using stage = await openStage()
-    await stage.publish('1.1.0')
-    await stage.install('1.1.0')
-    await stage.cachedAfterCheck()
-    await operate(stage.mirror, `${PURGE}/1.1.0?forget=true`)
-    await stage.mirror.restart()
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
-    stage.clock.advance(31 * DAY)
-    await stage.install('1.0.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+describe('prefetch after a purge', () => {
+  test('a purged version is not prefetched again until usedWithin has passed, even after a restart', async () => {
+    await using testbed = await startPrefetchingMirror()
+    await testbed.publish('1.1.0')
+    await testbed.install('1.1.0')
+    await testbed.cachedAfterCheck()
+    await operate(testbed.mirror, `${PURGE}/1.1.0?forget=true`)
+    await testbed.mirror.restart()
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0'])
+    testbed.clock.advance(31 * DAY)
+    await testbed.install('1.0.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('no download starts for a provider that was purged during a check', async () => {
-    await using stage = await openStage()
-    const outage = stage.origin.fault({ kind: 'versions' }, { status: 503 })
-    const slow = stage.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 3_000 })
-    for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
+  test('prefetch starts no download for a provider that was purged during its check', async () => {
+    await using testbed = await startPrefetchingMirror()
+    const outage = testbed.origin.fault({ kind: 'versions' }, { status: 503 })
+    const slow = testbed.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 3_000 })
+    for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
     outage.clear()
     await expect.poll(() => slow.struck).toBe(1)
-    await operate(stage.mirror, `${PURGE}?forget=true`)
-    expect(await stage.cachedAfterCheck()).not.toContain('2.0.0')
+    await operate(testbed.mirror, `${PURGE}?forget=true`)
+    expect(await testbed.cachedAfterCheck()).not.toContain('2.0.0')
   })
 
-  test('a use counts even if the item is removed before the next check', async () => {
-    await using stage = await openStage(() => ({ prefetch: { every: '2s' } }))
-    await stage.publish('1.1.0')
-    await stage.cachedAfterCheck()
-    expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
-    await operate(stage.mirror, `${PURGE}/1.1.0`)
-    expect(await stage.figures()).toMatchObject({ used: 1 })
+  test('the use of a prefetched item is counted even if the item is purged before the next check', async () => {
+    await using testbed = await startPrefetchingMirror(() => ({ prefetch: { every: '2s' } }))
+    await testbed.publish('1.1.0')
+    await testbed.cachedAfterCheck()
+    expect((await testbed.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+    await operate(testbed.mirror, `${PURGE}/1.1.0`)
+    expect(await testbed.figures()).toMatchObject({ used: 1 })
   })
 })
 
-describe('policies', () => {
-  test('what the only callers may not install is not fetched', async () => {
-    await using stage = await openStage(() => ({
+describe('prefetch with policies', () => {
+  test('versions that no caller may install are not prefetched', async () => {
+    await using testbed = await startPrefetchingMirror(() => ({
       auth: { anonymous: 'guests' },
       policies: { guests: { providers: {}, versions: { '*/acme/widget': '< 1.2' } } },
     }))
-    for (const version of ['2.0.0', '1.2.0', '1.1.0']) await stage.publish(version)
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    for (const version of ['2.0.0', '1.2.0', '1.1.0']) await testbed.publish(version)
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('a release of another signer is not downloaded', async () => {
-    await using stage = await openStage((keyId) => ({ policy: { signers: { '*/acme/*': [keyId] } } }))
-    await stage.publish('1.1.0')
-    await stage.publish('2.0.0', { key: await createOriginKey() })
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
-    expect(stage.origin.count('archive')).toBe(2)
+  test('a release from a signer that the policy does not allow is not prefetched', async () => {
+    await using testbed = await startPrefetchingMirror((keyId) => ({ policy: { signers: { '*/acme/*': [keyId] } } }))
+    await testbed.publish('1.1.0')
+    await testbed.publish('2.0.0', { key: await createOriginKey() })
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    expect(testbed.origin.count('archive')).toBe(2)
   })
 
-  test('a release is verified while it waits for its minimum age, and stays hidden until then', async () => {
-    await using stage = await openStage(() => ({ policy: { minimumAge: '3d' } }))
-    await stage.publish('1.1.0')
-    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
-    expect((await stage.install('1.1.0')).status).toBe(404)
-    stage.clock.advance(4 * DAY)
-    expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+  test('a release is prefetched before it reaches its minimum age, but stays hidden until then', async () => {
+    await using testbed = await startPrefetchingMirror(() => ({ policy: { minimumAge: '3d' } }))
+    await testbed.publish('1.1.0')
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    expect((await testbed.install('1.1.0')).status).toBe(404)
+    testbed.clock.advance(4 * DAY)
+    expect((await testbed.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
   })
 })

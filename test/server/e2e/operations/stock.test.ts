@@ -4,10 +4,10 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type SpawnedMirror, spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 
-/* What is cached and used is known across restarts and crashes. */
+/** The inventory and usage counts survive restarts and crashes. */
 
-/** Many starts of a process, and whatever else the machine does. */
-const LIMIT_MS = 240_000
+/** Allows for many process starts on a busy machine. */
+const TIMEOUT_MS = 240_000
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
 
 let origin: TestOrigin
@@ -41,7 +41,7 @@ async function download(mirror: TestMirror, platform: string): Promise<void> {
 }
 
 test(
-  'what is held is counted after a restart, after kill -9, and with a lost or damaged inventory',
+  'the package count is correct after a restart, after kill -9, and with a lost or damaged inventory',
   async () => {
     await using mirror: SpawnedMirror = await spawnMirror({ origin })
     await expectPackages(mirror, 0)
@@ -61,16 +61,16 @@ test(
     }
     expect((await stat(join(mirror.dataDir, 'state', 'journals'))).mode & 0o077).toBe(0)
   },
-  LIMIT_MS,
+  TIMEOUT_MS,
 )
 
 test(
-  'hits are kept across restarts, at once in good order, and from batch to batch for a crash',
+  'hit counts survive a graceful restart, and also a crash once their batch is written',
   async () => {
     await using mirror: SpawnedMirror = await spawnMirror({ origin })
     const [linux = ''] = PLATFORMS
     const item = `${origin.hosts[0]}/acme/widget 1.0.0 ${linux}`
-    for (let turn = 0; turn < 3; turn += 1) await download(mirror, linux)
+    for (let round = 0; round < 3; round += 1) await download(mirror, linux)
     await mirror.restart()
     expect((await usedItems(mirror)).get(item)).toBe(3)
     await download(mirror, linux)
@@ -81,13 +81,13 @@ test(
     await mirror.restart()
     expect((await usedItems(mirror)).get(item)).toBe(5)
   },
-  LIMIT_MS,
+  TIMEOUT_MS,
 )
 
-test('a state folder that cannot be made is reported before anything is served', async () => {
-  await using folder = await startMirror({ origin })
-  await writeFile(join(folder.folder, 'a-file'), '')
-  const stateDir = join(folder.folder, 'a-file', 'state')
+test('startup fails if the state directory cannot be created', async () => {
+  await using mirror = await startMirror({ origin })
+  await writeFile(join(mirror.folder, 'a-file'), '')
+  const stateDir = join(mirror.folder, 'a-file', 'state')
   const starting = startMirror({ origin, config: { listen: { port: 0, tls: 'off' }, stateDir } })
   await expect(starting).rejects.toMatchObject({ code: 'CONFIGURATION', message: expect.stringContaining(stateDir) })
 })

@@ -9,8 +9,9 @@ import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 import { type CommandRun, runCommand } from '../../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-/*
- * Folders that `terraform providers mirror` writes: taken in, and written. The archives in them prove nothing by themselves.
+/**
+ * Imports and exports directories in the layout of `terraform providers mirror`. Such a directory has nothing that
+ * proves its archives authentic.
  */
 
 const PLATFORM = CURRENT_PLATFORM
@@ -23,18 +24,18 @@ let origin: TestOrigin
 let published: PublishedPackage
 let online: TestMirror
 let root: string
-/** What was written for `acme/widget` 1.0.0. */
-let folder: string
+/** The exported directory for `acme/widget` 1.0.0. */
+let directory: string
 
 beforeAll(async () => {
   origin = opened.use(await startOrigin())
   root = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-folder-'))).path
-  folder = join(root, 'providers')
+  directory = join(root, 'providers')
   published = (await origin.publish({ provider: 'acme/widget', version: '1.0.0' })).package(PLATFORM)
   await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
   online = opened.use(await startMirror({ origin }))
   for (const version of ['1.0.0', '1.1.0']) await online.archive('acme/widget', version, PLATFORM)
-  expect(await run(online, 'export', folder, `${WIDGET} 1.0.0`, '--layout', 'mirror')).toMatchObject({ code: 0 })
+  expect(await run(online, 'export', directory, `${WIDGET} 1.0.0`, '--layout', 'mirror')).toMatchObject({ code: 0 })
 })
 afterAll(() => opened.disposeAsync())
 
@@ -48,7 +49,7 @@ function startSealed(): Promise<TestMirror> {
   return startMirror({ origin, config: { mode: 'sealed' } })
 }
 
-async function importFolder(mirror: TestMirror, path = folder, ...args: string[]) {
+async function importDirectory(mirror: TestMirror, path = directory, ...args: string[]) {
   const { stdout, code } = await run(mirror, 'import', path, '--json', ...args)
   const [item] = JSON.parse(stdout).items
   return { exitCode: code, ...item }
@@ -61,13 +62,13 @@ async function writeLock(...hashes: string[]): Promise<string> {
   return path
 }
 
-async function documentOf(name: string): Promise<Record<string, Record<string, { url: string; hashes: string[] }>>> {
-  return JSON.parse(await readFile(join(folder, WIDGET, name), 'utf8'))
+async function readMetadata(name: string): Promise<Record<string, Record<string, { url: string; hashes: string[] }>>> {
+  return JSON.parse(await readFile(join(directory, WIDGET, name), 'utf8'))
 }
 
-test('a folder is written as "providers mirror" writes it, and a later export adds to it', async () => {
-  expect((await readFile(join(folder, FILE))).equals(await published.bytes())).toBe(true)
-  const { archives } = await documentOf('1.0.0.json')
+test('export --layout mirror writes a "providers mirror" directory, and a later export adds to it', async () => {
+  expect((await readFile(join(directory, FILE))).equals(await published.bytes())).toBe(true)
+  const { archives } = await readMetadata('1.0.0.json')
   expect(archives).toEqual({
     [PLATFORM]: {
       url: `terraform-provider-widget_1.0.0_${PLATFORM}.zip`,
@@ -84,29 +85,32 @@ test('a folder is written as "providers mirror" writes it, and a later export ad
   expect((await readdir(join(both, WIDGET))).filter((name) => name.endsWith('.partial'))).toEqual([])
 })
 
-test.runIf(terraformAvailable() !== undefined)('terraform installs from such a folder', async () => {
-  await using workspace = await createWorkspace({
-    providers: { widget: { source: WIDGET } },
-    cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(folder)}\n  }\n}\n`,
-  })
-  const { output } = await workspace.run(['init'])
-  expect(await workspace.installed(), output).toEqual([`${WIDGET}/1.0.0/${PLATFORM}`])
-})
+test.runIf(terraformAvailable() !== undefined)(
+  'terraform installs from an exported directory as a filesystem mirror',
+  async () => {
+    await using workspace = await createWorkspace({
+      providers: { widget: { source: WIDGET } },
+      cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(directory)}\n  }\n}\n`,
+    })
+    const { output } = await workspace.run(['init'])
+    expect(await workspace.installed(), output).toEqual([`${WIDGET}/1.0.0/${PLATFORM}`])
+  },
+)
 
-test('its archives are imported if the origin says that they are what it published', async () => {
+test("archives from a mirror directory are imported if they match the origin's checksums", async () => {
   await using mirror = await startMirror({ origin })
-  expect(await importFolder(mirror)).toMatchObject({ exitCode: 0, item: ITEM, outcome: 'done' })
-  expect(await importFolder(mirror)).toMatchObject({ exitCode: 0, outcome: 'held' })
+  expect(await importDirectory(mirror)).toMatchObject({ exitCode: 0, item: ITEM, outcome: 'done' })
+  expect(await importDirectory(mirror)).toMatchObject({ exitCode: 0, outcome: 'held' })
   const { body, headers } = await mirror.archive('acme/widget', '1.0.0', PLATFORM)
   expect([body.equals(await published.bytes()), headers['terramirror-cache']]).toEqual([true, 'hit'])
 })
 
-test('an archive that was changed is refused, and leaves nothing behind', async () => {
+test('a modified archive in a mirror directory is rejected on import', async () => {
   const altered = join(root, 'altered')
-  await cp(folder, altered, { recursive: true })
+  await cp(directory, altered, { recursive: true })
   await writeFile(join(altered, FILE), Buffer.concat([await published.bytes(), Buffer.from('x')]))
   await using mirror = await startMirror({ origin })
-  expect(await importFolder(mirror, altered)).toMatchObject({
+  expect(await importDirectory(mirror, altered)).toMatchObject({
     exitCode: 1,
     outcome: 'failed',
     code: 'CHECKSUM_MISMATCH',
@@ -115,44 +119,44 @@ test('an archive that was changed is refused, and leaves nothing behind', async 
   expect(blobs.filter((name) => name.includes(published.sha256))).toEqual([])
 })
 
-test('a sealed mirror takes them by the evidence of an earlier import, or by a lock file, and else tells what to do', async () => {
+test('a sealed mirror imports a mirror directory only with checksums from an earlier import or a lock file', async () => {
   await using mirror = await startSealed()
-  const refused = await run(mirror, 'import', folder)
-  expect([refused.code, refused.stdout]).toEqual([1, expect.stringMatching(/CHECKSUM_MISSING/)])
-  expect(refused.stdout).toContain('--lock-file')
+  const rejected = await run(mirror, 'import', directory)
+  expect([rejected.code, rejected.stdout]).toEqual([1, expect.stringMatching(/CHECKSUM_MISSING/)])
+  expect(rejected.stdout).toContain('--lock-file')
   const wrong = await writeLock(`zh:${'0'.repeat(64)}`)
-  expect((await run(mirror, 'import', folder, '--lock-file', wrong)).stdout).toContain('CHECKSUM_MISMATCH')
+  expect((await run(mirror, 'import', directory, '--lock-file', wrong)).stdout).toContain('CHECKSUM_MISMATCH')
 
   const lock = await writeLock(`zh:${published.sha256}`, `zh:${'0'.repeat(64)}`)
-  expect(await importFolder(mirror, folder, '--lock-file', lock)).toMatchObject({ exitCode: 0, outcome: 'done' })
+  expect(await importDirectory(mirror, directory, '--lock-file', lock)).toMatchObject({ exitCode: 0, outcome: 'done' })
   expect((await mirror.archive('acme/widget', '1.0.0', PLATFORM)).body.equals(await published.bytes())).toBe(true)
   expect((await run(mirror, 'show', 'acme/widget', '1.0.0')).stdout).toMatch(/authenticated +by a lock file/)
   // Clients of the registry protocol install nothing without signed checksums.
   const download = `/v1/providers/${WIDGET}/1.0.0/download/${PLATFORM.replace('_', '/')}`
-  const document = (await mirror.ask(download)).json()
+  const metadata = (await mirror.ask(download)).json()
   const follow = (link: string) => mirror.ask(new URL(link, `https://localhost${download}`).pathname)
-  expect(String((await follow(document.shasums_url)).body)).toBe(`${published.sha256}  ${document.filename}\n`)
-  expect((await follow(document.shasums_signature_url)).status).toBe(200)
+  expect(String((await follow(metadata.shasums_url)).body)).toBe(`${published.sha256}  ${metadata.filename}\n`)
+  expect((await follow(metadata.shasums_signature_url)).status).toBe(200)
 
   const tar = join(root, 'export.tar')
   expect((await run(online, 'export', tar, WIDGET)).code).toBe(0)
   await using other = await startSealed()
   expect((await run(other, 'import', tar)).code).toBe(0)
   expect((await run(other, 'purge', WIDGET, '--yes')).code).toBe(0)
-  expect(await importFolder(other)).toMatchObject({ exitCode: 0, outcome: 'done' })
+  expect(await importDirectory(other)).toMatchObject({ exitCode: 0, outcome: 'done' })
 })
 
-test('the h1: hash of a lock file is enough, and a lock file in the folder counts', async () => {
-  const { archives } = await documentOf('1.0.0.json')
+test('import accepts an h1: hash from a lock file inside the mirror directory', async () => {
+  const { archives } = await readMetadata('1.0.0.json')
   const h1 = archives?.[PLATFORM]?.hashes.find((hash) => hash.startsWith('h1:')) ?? ''
   const copy = join(root, 'with-lock')
-  await cp(folder, copy, { recursive: true })
+  await cp(directory, copy, { recursive: true })
   await cp(await writeLock(h1), join(copy, '.terraform.lock.hcl'))
   await using mirror = await startSealed()
-  expect(await importFolder(mirror, copy)).toMatchObject({ exitCode: 0, outcome: 'done' })
+  expect(await importDirectory(mirror, copy)).toMatchObject({ exitCode: 0, outcome: 'done' })
 })
 
-test('any other folder is refused, and the message says what is expected', async () => {
+test('importing a directory with another layout fails, and the error names the expected layout', async () => {
   const empty = await mkdtemp(join(root, 'empty-'))
   expect(await run(online, 'import', empty)).toMatchObject({
     code: 1,

@@ -25,9 +25,7 @@ import { publishSampleModules, type SampleModule } from '../../../fixtures/origi
 import { type CommandRun, runCommand } from '../../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-/*
- * What one mirror exports, another one takes in that reaches no origin.
- */
+/** One mirror exports its cache, and a mirror that cannot reach any origin imports it. */
 
 const WIDGET = `${HOST}/acme/widget`
 const ITEM = `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`
@@ -35,7 +33,7 @@ const SECRET = 'signed-link-secret'
 const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
 
 let opened: AsyncDisposableStack
-let folder: string
+let directory: string
 let origin: TestOrigin
 let widget: Release
 let modules: readonly SampleModule[]
@@ -45,7 +43,7 @@ let file: string
 
 beforeAll(async () => {
   opened = new AsyncDisposableStack()
-  folder = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-transfer-'))).path
+  directory = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-transfer-'))).path
   origin = opened.use(await startOrigin())
   widget = await origin.publish({ provider: 'acme/widget', version: '1.0.0', document: signLinks })
   await origin.publish({ provider: 'acme/gadget', version: '2.0.0' })
@@ -56,7 +54,7 @@ beforeAll(async () => {
     expect((await online.archive(provider, version, CURRENT_PLATFORM)).status).toBe(200)
   }
   for (const { module, version } of modules) await fetchModule(online, module, version)
-  file = join(folder, 'all.tar')
+  file = join(directory, 'all.tar')
   expect(await run(online, 'export', file)).toMatchObject({ code: 0, stdout: expect.stringContaining('SHA-256') })
 })
 afterAll(() => opened.disposeAsync())
@@ -89,14 +87,14 @@ async function importInto(mirror: TestMirror, from = file): Promise<Record<strin
 
 type Entries = ((DirectoryEntry & { kind: 'record' }) | { kind: 'blob'; digest: string; bytes: Buffer })[]
 
-/** An export after somebody has changed it. */
-async function altered(change: (entries: Entries) => Entries, from = file): Promise<string> {
+/** Writes a modified copy of an export, and returns its path. */
+async function tamperWithExport(change: (entries: Entries) => Entries, from = file): Promise<string> {
   const entries: Entries = []
   for await (const entry of unpackDirectory(createReadStream(from))) {
     if (entry.kind === 'record') entries.push(entry)
     else entries.push({ ...entry, bytes: Buffer.concat(await Array.fromAsync(entry.bytes)) })
   }
-  const path = join(folder, 'altered.tar')
+  const path = join(directory, 'altered.tar')
   const next = change(entries).map((entry) =>
     entry.kind === 'record' ? entry : { ...entry, size: entry.bytes.length, bytes: [entry.bytes] },
   )
@@ -104,17 +102,21 @@ async function altered(change: (entries: Entries) => Entries, from = file): Prom
   return path
 }
 
-/** What a mirror has of a version that it fetches now, as a file of this name. */
-async function exportAnew(from: TestOrigin, [provider, version]: [string, string], name: string): Promise<string> {
+/** Caches a version in a new mirror, and exports it to a file with this name. */
+async function exportFromNewMirror(
+  from: TestOrigin,
+  [provider, version]: [string, string],
+  name: string,
+): Promise<string> {
   await using mirror = await startMirror({ origin: from, config: WHEN_LISTED })
   const platforms = Object.keys((await mirror.version(provider, version)).json().archives)
   for (const platform of platforms) expect((await mirror.archive(provider, version, platform)).status).toBe(200)
-  const path = join(folder, name)
+  const path = join(directory, name)
   expect(await run(mirror, 'export', path)).toMatchObject({ code: 0 })
   return path
 }
 
-/** As one does it who knows the format: other bytes for a blob, and its new digest wherever the old one stands. */
+/** Tampers like someone who knows the format: changes a blob, and updates its digest in every record. */
 function replaceBlob(entries: Entries, digest: string, change: (bytes: Buffer) => Buffer): Entries {
   const blob = entries.find((entry) => entry.kind === 'blob' && entry.digest === digest)
   if (blob?.kind !== 'blob') throw new Error(`there is no blob ${digest}`)
@@ -127,58 +129,58 @@ function replaceBlob(entries: Entries, digest: string, change: (bytes: Buffer) =
   })
 }
 
-describe('what one mirror exports', () => {
+describe('an export', () => {
   test.skipIf(terraformAvailable() === undefined)(
-    'is installed by the real CLI from one that reaches no origin: providers and modules',
+    'the real CLI installs exported providers and modules from a sealed mirror',
     async () => {
-      await using inside = await startSealed()
-      const items = await importInto(inside)
+      await using sealed = await startSealed()
+      const items = await importInto(sealed)
       expect(Object.keys(items)).toHaveLength(2 + modules.length)
       expect(new Set(Object.values(items))).toEqual(new Set(['done']))
-      const asked = origin.requests.length
+      const requestsBefore = origin.requests.length
       const calls = modules.map(({ module, version }) => [
         module.split('/')[1],
         { source: `${HOST}/${module}`, version },
       ])
-      await using workspace = await createModuleWorkspace(inside, Object.fromEntries(calls))
+      await using workspace = await createModuleWorkspace(sealed, Object.fromEntries(calls))
       const required = { widget: { source: WIDGET }, gadget: { source: `${HOST}/acme/gadget` } }
       const providers = JSON.stringify({ terraform: { required_providers: required } })
       await writeFile(join(workspace.dir, 'providers.tf.json'), providers)
-      await init(workspace, inside)
+      await init(workspace, sealed)
       expect(await workspace.installed()).toHaveLength(2)
-      expect(origin.requests).toHaveLength(asked)
+      expect(origin.requests).toHaveLength(requestsBefore)
     },
   )
 
-  test('is there once, however often it is imported', async () => {
-    await using inside = await startSealed()
-    await importInto(inside)
-    const stored = () => readdir(join(inside.dataDir, 'blobs'), { recursive: true })
+  test('importing the same export twice stores nothing new', async () => {
+    await using sealed = await startSealed()
+    await importInto(sealed)
+    const stored = () => readdir(join(sealed.dataDir, 'blobs'), { recursive: true })
     const before = await stored()
-    expect(new Set(Object.values(await importInto(inside)))).toEqual(new Set(['held']))
+    expect(new Set(Object.values(await importInto(sealed)))).toEqual(new Set(['held']))
     expect(await stored()).toEqual(before)
   })
 
-  test('is a data folder when it is unpacked', async () => {
-    const data = join(folder, 'unpacked/data')
+  test('an unpacked export works as a data directory', async () => {
+    const data = join(directory, 'unpacked/data')
     await mkdir(data, { recursive: true })
     expect(spawnSync('tar', ['-xf', file, '-C', data]).status).toBe(0)
-    await using inside = await startMirror({ origin, folder: join(folder, 'unpacked'), config: { mode: 'sealed' } })
-    expect((await inside.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
-    for (const { module, version } of modules) await fetchModule(inside, module, version)
+    await using sealed = await startMirror({ origin, folder: join(directory, 'unpacked'), config: { mode: 'sealed' } })
+    expect((await sealed.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
+    for (const { module, version } of modules) await fetchModule(sealed, module, version)
   })
 
-  test('contains no secret of a link', async () => {
+  test('an export contains no secrets from signed download URLs', async () => {
     expect((await online.version('acme/widget', '1.0.0')).status).toBe(200)
     expect((await readFile(file)).includes(SECRET)).toBe(false)
   })
 
-  test('is what was chosen: by name, by a set of pins, by age', async () => {
+  test('export selects items by name, pin set or age', async () => {
     await run(online, 'pin', 'set', 'release', `${HOST}/acme/gadget 2.0.0`, `${HOST}/acme/absent 1.0.0`)
-    const { stderr } = await run(online, 'export', join(folder, 'part.tar'), '--pins', 'release')
+    const { stderr } = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'release')
     expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${HOST}/acme/absent 1.0.0 is left out`])
     const count = async (...args: string[]) => {
-      const { code, stdout, stderr } = await run(online, 'export', join(folder, 'part.tar'), ...args, '--json')
+      const { code, stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), ...args, '--json')
       expect(code, stderr).toBe(0)
       return JSON.parse(stdout).items
     }
@@ -187,89 +189,94 @@ describe('what one mirror exports', () => {
     expect(await count('--pins', 'release')).toBe(1)
     const setAt = new Date().toISOString()
     await run(online, 'pin', 'set', 'later', `${HOST}/acme/gadget 2.0.0`)
-    const recent = await run(online, 'export', join(folder, 'part.tar'), '--pins', 'later', '--since', setAt)
+    const recent = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'later', '--since', setAt)
     expect(recent.stderr).toContain('--since leaves out 1 pinned item')
     expect(await count('--since', '1h')).toBe(2 + modules.length)
     const none = [[WIDGET, '--pins', 'release'], ['acme/typo'], ['--since', '2999-01-01'], ['--pins', 'nothing']]
     for (const args of none) {
-      expect(await run(online, 'export', join(folder, 'none.tar'), ...args), args.join(' ')).toMatchObject({ code: 1 })
+      expect(await run(online, 'export', join(directory, 'none.tar'), ...args), args.join(' ')).toMatchObject({
+        code: 1,
+      })
     }
-    expect(await readdir(folder)).not.toContain('none.tar')
-    expect(await run(online, 'export', join(folder, 'none.tar'), '--since', '05/12/2026')).toMatchObject({ code: 2 })
+    expect(await readdir(directory)).not.toContain('none.tar')
+    expect(await run(online, 'export', join(directory, 'none.tar'), '--since', '05/12/2026')).toMatchObject({ code: 2 })
   })
 
-  test('has only the version or platform that was named, not those that begin alike', async () => {
+  test('export selects exactly the named version or platform, not others with the same prefix', async () => {
     await using mirror = await startMirror({ origin })
     const platforms = ['linux_arm', 'linux_arm64']
     const versions = ['1.2.1', '1.2.10', '1.2.1-rc1']
     for (const version of versions) await origin.publish({ provider: 'acme/alike', version, platforms })
     for (const version of versions)
       for (const platform of platforms) expect((await mirror.archive('acme/alike', version, platform)).status).toBe(200)
-    const exportOf = (...words: string[]) => run(mirror, 'export', join(folder, 'alike.tar'), ...words)
+    const exportOf = (...args: string[]) => run(mirror, 'export', join(directory, 'alike.tar'), ...args)
     expect((await exportOf('acme/alike', '1.2.1')).stdout).toContain('exported 2 items')
     expect((await exportOf('acme/alike', '1.2.1', 'linux_arm')).stdout).toContain('exported 1 item')
     expect((await exportOf(`${HOST}/acme/alike`, '1.2.')).stdout).toContain('exported 6 items')
     expect((await exportOf('acme/alike', 'acme/widget')).stderr).toContain('name one item')
   })
 
-  test('is whole, also where files of it were lost: they are fetched again', async () => {
+  test('export fetches lost files again so that the export is complete', async () => {
     await using mirror = await startMirror({ origin })
     await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
     for (const bytes of [await widget.package(CURRENT_PLATFORM).bytes(), widget.sums]) {
       await rm(blobFile(mirror, createHash('sha256').update(bytes).digest('hex')))
     }
-    const part = join(folder, 'restored.tar')
+    const part = join(directory, 'restored.tar')
     expect(await run(mirror, 'export', part)).toMatchObject({ code: 0 })
-    await using inside = await startSealed()
-    expect(await importInto(inside, part)).toEqual({ [ITEM]: 'done' })
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, part)).toEqual({ [ITEM]: 'done' })
   })
 
-  test('is not written at all where that is not possible, and the reason is reported', async () => {
-    await using inside = await startSealed()
-    await importInto(inside)
-    await rm(blobFile(inside, widget.package(CURRENT_PLATFORM).sha256))
-    const part = join(folder, 'lost.tar')
-    const { code, stderr } = await run(inside, 'export', part)
+  test('export writes no file and names the item if a sealed mirror has lost its archive', async () => {
+    await using sealed = await startSealed()
+    await importInto(sealed)
+    await rm(blobFile(sealed, widget.package(CURRENT_PLATFORM).sha256))
+    const part = join(directory, 'lost.tar')
+    const { code, stderr } = await run(sealed, 'export', part)
     expect([code, stderr]).toEqual([1, expect.stringContaining(ITEM)])
-    expect(await readdir(folder)).not.toContainEqual(expect.stringMatching(/^lost/))
+    expect(await readdir(directory)).not.toContainEqual(expect.stringMatching(/^lost/))
   })
 
-  test('is torn where it cannot go on, so that nobody takes it for whole; the log alone says why', async () => {
-    await using inside = await startSealed()
-    await importInto(inside)
-    await rm(blobFile(inside, createHash('sha256').update(widget.sums).digest('hex')))
-    const told = vi.spyOn(console, 'error')
-    const { code, stderr } = await run(inside, 'export', join(folder, 'torn.tar'))
+  test('an export that fails midway is aborted without leaving a file, and the mirror logs the reason', async () => {
+    await using sealed = await startSealed()
+    await importInto(sealed)
+    await rm(blobFile(sealed, createHash('sha256').update(widget.sums).digest('hex')))
+    const consoleError = vi.spyOn(console, 'error')
+    const { code, stderr } = await run(sealed, 'export', join(directory, 'torn.tar'))
     expect([code, stderr]).toEqual([1, expect.stringContaining("check the mirror's log")])
-    expect(await readdir(folder)).not.toContainEqual(expect.stringMatching(/^torn/))
-    await expect.poll(() => inside.logText).toMatch(/"route":"\/admin\/api\/v1\/export".*this mirror is sealed/)
-    expect(told).not.toHaveBeenCalled()
+    expect(await readdir(directory)).not.toContainEqual(expect.stringMatching(/^torn/))
+    await expect.poll(() => sealed.logText).toMatch(/"route":"\/admin\/api\/v1\/export".*this mirror is sealed/)
+    expect(consoleError).not.toHaveBeenCalled()
   })
 
-  test.skipIf(gitHttpBackend() === undefined)('takes no branch back when it is older than what is cached', async () => {
-    await using repository = await GitRepository.make()
-    const module = 'acme/branch/aws'
-    origin.serveGit('acme/branch', repository)
-    const location = `git::https://${HOST}/git/acme/branch.git?ref=main`
-    origin.publishModule({ module, version: '1.0.0', location })
-    const exports: string[] = []
-    for (const content of ['# old', '# new']) {
-      await repository.commit({ 'main.tf': content })
-      await using mirror = await startMirror({
-        origin,
-        config: { origins: { [HOST]: { allowPrivateAddresses: true } } },
-      })
-      await fetchModule(mirror, module, '1.0.0')
-      exports.push(join(folder, `branch-${exports.length}.tar`))
-      expect(await run(mirror, 'export', exports.at(-1) ?? '')).toMatchObject({ code: 0 })
-    }
-    await using inside = await startSealed()
-    const outcomes: string[] = []
-    for (const path of [...exports, ...exports]) outcomes.push(...Object.values(await importInto(inside, path)))
-    await using newestFirst = await startSealed()
-    for (const path of exports.toReversed()) outcomes.push(...Object.values(await importInto(newestFirst, path)))
-    expect(outcomes).toEqual(['done', 'done', 'held', 'held', 'done', 'held'])
-  })
+  test.skipIf(gitHttpBackend() === undefined)(
+    'importing an older export does not roll back a module that follows a branch',
+    async () => {
+      await using repository = await GitRepository.make()
+      const module = 'acme/branch/aws'
+      origin.serveGit('acme/branch', repository)
+      const location = `git::https://${HOST}/git/acme/branch.git?ref=main`
+      origin.publishModule({ module, version: '1.0.0', location })
+      const exports: string[] = []
+      for (const content of ['# old', '# new']) {
+        await repository.commit({ 'main.tf': content })
+        await using mirror = await startMirror({
+          origin,
+          config: { origins: { [HOST]: { allowPrivateAddresses: true } } },
+        })
+        await fetchModule(mirror, module, '1.0.0')
+        exports.push(join(directory, `branch-${exports.length}.tar`))
+        expect(await run(mirror, 'export', exports.at(-1) ?? '')).toMatchObject({ code: 0 })
+      }
+      await using sealed = await startSealed()
+      const outcomes: string[] = []
+      for (const path of [...exports, ...exports]) outcomes.push(...Object.values(await importInto(sealed, path)))
+      await using newestFirst = await startSealed()
+      for (const path of exports.toReversed()) outcomes.push(...Object.values(await importInto(newestFirst, path)))
+      expect(outcomes).toEqual(['done', 'done', 'held', 'held', 'done', 'held'])
+    },
+  )
 
   const flipBytes = async (path: string) => {
     const bytes = await readFile(path)
@@ -280,117 +287,117 @@ describe('what one mirror exports', () => {
   test.each([
     ['lost', (path: string) => rm(path)],
     ['damaged', flipBytes],
-  ])('repairs a mirror whose archives, modules and evidence are %s', async (_, damage) => {
-    await using inside = await startSealed()
-    await importInto(inside)
-    const whole = await readdir(join(inside.dataDir, 'blobs'), { recursive: true })
-    for (const name of whole) if (/[0-9a-f]{64}$/.test(name)) await damage(join(inside.dataDir, 'blobs', name))
-    expect(new Set(Object.values(await importInto(inside)))).toEqual(new Set(['done']))
-    expect((await readdir(join(inside.dataDir, 'blobs'), { recursive: true })).toSorted()).toEqual(whole.toSorted())
-    expect((await inside.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
+  ])('an import repairs a mirror whose archives, modules, checksums and signatures are %s', async (_, damage) => {
+    await using sealed = await startSealed()
+    await importInto(sealed)
+    const whole = await readdir(join(sealed.dataDir, 'blobs'), { recursive: true })
+    for (const name of whole) if (/[0-9a-f]{64}$/.test(name)) await damage(join(sealed.dataDir, 'blobs', name))
+    expect(new Set(Object.values(await importInto(sealed)))).toEqual(new Set(['done']))
+    expect((await readdir(join(sealed.dataDir, 'blobs'), { recursive: true })).toSorted()).toEqual(whole.toSorted())
+    expect((await sealed.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
   })
 })
 
-describe('what is brought from elsewhere is believed no more than an origin', () => {
+describe('verification on import', () => {
   const OTHER_ITEM = `${HOST}/acme/gadget 2.0.0 ${CURRENT_PLATFORM}`
 
-  test('an archive with other bytes is refused, and all others are taken', async () => {
+  test('import rejects a tampered archive and accepts the other items', async () => {
     const { sha256 } = widget.package(CURRENT_PLATFORM)
-    const path = await altered((entries) =>
+    const path = await tamperWithExport((entries) =>
       entries.map((entry) =>
         entry.kind === 'blob' && entry.digest === sha256
           ? { ...entry, bytes: Buffer.from(entry.bytes).reverse() }
           : entry,
       ),
     )
-    await using inside = await startSealed()
-    expect(await importInto(inside, path)).toMatchObject({ [ITEM]: 'CHECKSUM_MISMATCH', [OTHER_ITEM]: 'done' })
-    expect((await inside.version('acme/widget', '1.0.0')).json()).toEqual({ archives: {} })
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, path)).toMatchObject({ [ITEM]: 'CHECKSUM_MISMATCH', [OTHER_ITEM]: 'done' })
+    expect((await sealed.version('acme/widget', '1.0.0')).json()).toEqual({ archives: {} })
   })
 
-  test('SHA256SUMS that were changed are refused, with all that stands on them', async () => {
+  test('import rejects the archives of a release whose SHA256SUMS was modified', async () => {
     const sums = createHash('sha256').update(widget.sums).digest('hex')
-    const path = await altered((entries) =>
+    const path = await tamperWithExport((entries) =>
       replaceBlob(entries, sums, (text) => Buffer.concat([text, Buffer.from(`${'a'.repeat(64)}  more.zip\n`)])),
     )
-    await using inside = await startSealed()
-    expect(await importInto(inside, path)).toMatchObject({ [ITEM]: 'SIGNATURE_INVALID', [OTHER_ITEM]: 'done' })
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, path)).toMatchObject({ [ITEM]: 'SIGNATURE_INVALID', [OTHER_ITEM]: 'done' })
   })
 
-  test('a release whose keys were left out is refused where signatures are required', async () => {
+  test('import rejects a release without its signing keys if signatures are required', async () => {
     const isKeys = (entry: Entries[number]) => entry.kind === 'blob' && entry.bytes.includes('BEGIN PGP PUBLIC KEY')
-    const path = await altered((entries) =>
+    const path = await tamperWithExport((entries) =>
       entries
         .filter((entry) => !isKeys(entry))
         .map((entry) => (entry.kind === 'blob' ? entry : { ...entry, document: withoutKeys(entry.document) })),
     )
-    await using inside = await startSealed()
-    expect(await importInto(inside, path)).toMatchObject({ [ITEM]: 'SIGNATURE_REQUIRED' })
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, path)).toMatchObject({ [ITEM]: 'SIGNATURE_REQUIRED' })
   })
 
-  test('hashes that nobody has signed are not taken from a file', async () => {
+  test('import ignores unsigned hashes in an export', async () => {
     const hashes = [`h1:${Buffer.alloc(32).toString('base64')}`]
-    const path = await altered((entries) =>
+    const path = await tamperWithExport((entries) =>
       entries.map((entry) =>
         entry.kind === 'blob' ? entry : { ...entry, document: withHashes(entry.document, hashes) },
       ),
     )
-    await using inside = await startSealed()
-    expect(await importInto(inside, path)).toMatchObject({ [ITEM]: 'done' })
-    const [name = ''] = (await readdir(inside.dataDir, { recursive: true })).filter((each) =>
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, path)).toMatchObject({ [ITEM]: 'done' })
+    const [name = ''] = (await readdir(sealed.dataDir, { recursive: true })).filter((each) =>
       /widget.*release\.json$/.test(each),
     )
-    const { platforms } = JSON.parse(await readFile(join(inside.dataDir, name), 'utf8'))
+    const { platforms } = JSON.parse(await readFile(join(sealed.dataDir, name), 'utf8'))
     expect(platforms[CURRENT_PLATFORM]).toMatchObject({ statedHashes: [] })
     expect(platforms[CURRENT_PLATFORM]).not.toHaveProperty('packages')
   })
 
-  test('a provider whose release was signed later counts as signed from then on', async () => {
+  test('once a signed release of a provider is imported, its later unsigned releases are rejected', async () => {
     await using other = await startOrigin()
     const provider = 'acme/late'
     const first = await other.publish({ provider, version: '1.0.0', platforms: [CURRENT_PLATFORM], key: null })
     const bytes = await first.package(CURRENT_PLATFORM).bytes()
-    const unsigned = await exportAnew(other, [provider, '1.0.0'], 'unsigned.tar')
+    const unsigned = await exportFromNewMirror(other, [provider, '1.0.0'], 'unsigned.tar')
     await other.publish({ provider, version: '1.0.0', platforms: [CURRENT_PLATFORM], archive: () => bytes })
-    const signed = await exportAnew(other, [provider, '1.0.0'], 'signed.tar')
+    const signed = await exportFromNewMirror(other, [provider, '1.0.0'], 'signed.tar')
     await other.publish({ provider, version: '1.1.0', platforms: [CURRENT_PLATFORM], key: null })
-    const next = await exportAnew(other, [provider, '1.1.0'], 'next.tar')
-    await using inside = await startSealed(WHEN_LISTED)
+    const next = await exportFromNewMirror(other, [provider, '1.1.0'], 'next.tar')
+    await using sealed = await startSealed(WHEN_LISTED)
     const outcomes: string[] = []
-    for (const path of [unsigned, signed, next]) outcomes.push(...Object.values(await importInto(inside, path)))
+    for (const path of [unsigned, signed, next]) outcomes.push(...Object.values(await importInto(sealed, path)))
     expect(outcomes).toEqual(['done', 'held', 'SIGNATURE_REQUIRED'])
   })
 
-  test('evidence of which no archive was cached gives way as a whole to a new release', async () => {
+  test('a re-released version replaces imported checksums for which no archive was cached', async () => {
     await using other = await startOrigin()
     const provider = 'acme/anew'
     const platforms = ['linux_amd64', 'linux_arm64']
     const first = await other.publish({ provider, version: '1.0.0', platforms: [...platforms, 'darwin_arm64'] })
     const [same, , changed] = await Promise.all(first.packages.map((each) => each.bytes()))
-    const whole = await exportAnew(other, [provider, '1.0.0'], 'first.tar')
-    const withoutArchives = await altered((entries) => {
+    const whole = await exportFromNewMirror(other, [provider, '1.0.0'], 'first.tar')
+    const withoutArchives = await tamperWithExport((entries) => {
       const isArchive = (at: number) => JSON.stringify(entries[at - 1]).includes('"archives"')
       return entries.map((entry, at) =>
         entry.kind === 'blob' && isArchive(at) ? { ...entry, bytes: Buffer.from('damaged') } : entry,
       )
     }, whole)
-    await using inside = await startSealed()
-    expect(new Set(Object.values(await importInto(inside, withoutArchives)))).toEqual(new Set(['CHECKSUM_MISMATCH']))
+    await using sealed = await startSealed()
+    expect(new Set(Object.values(await importInto(sealed, withoutArchives)))).toEqual(new Set(['CHECKSUM_MISMATCH']))
     const archive = (platform: string) => (platform === 'linux_amd64' ? same : changed) ?? Buffer.alloc(0)
     await other.publish({ provider, version: '1.0.0', platforms, archive })
-    const anew = await exportAnew(other, [provider, '1.0.0'], 'anew.tar')
-    expect(Object.values(await importInto(inside, anew))).toEqual(['done', 'done'])
+    const anew = await exportFromNewMirror(other, [provider, '1.0.0'], 'anew.tar')
+    expect(Object.values(await importInto(sealed, anew))).toEqual(['done', 'done'])
   })
 
-  test('an archive that is larger than this mirror takes is refused', async () => {
-    await using inside = await startSealed({ archives: { maxArchiveSize: '100B' } })
-    expect(await importInto(inside)).toMatchObject({ [ITEM]: 'UPSTREAM_TOO_LARGE' })
+  test('import rejects an archive that is larger than maxArchiveSize', async () => {
+    await using sealed = await startSealed({ archives: { maxArchiveSize: '100B' } })
+    expect(await importInto(sealed)).toMatchObject({ [ITEM]: 'UPSTREAM_TOO_LARGE' })
   })
 
   test.each([
-    ['more evidence than any release has', () => altered(withMuchEvidence)],
-    ['a name that is longer than any', () => altered((entries) => entries.map(withLongName))],
-  ])('%s does not come into the memory of the mirror', async (_, alter) => {
+    ['implausibly large checksum files', () => tamperWithExport(withOversizedChecksums)],
+    ['an implausibly long name', () => tamperWithExport((entries) => entries.map(withLongName))],
+  ])('import rejects an export with %s', async (_, alter) => {
     const path = await alter()
     expect(await run(online, 'import', path)).toMatchObject({
       code: 1,
@@ -398,7 +405,7 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
     })
   })
 
-  test('a version that was published again is refused where the other one is cached', async () => {
+  test('import rejects a version that is cached with different content, until it is purged with --forget', async () => {
     await using other = await startOrigin()
     for (let generation = 1; generation <= 2; generation++) {
       await other.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -412,43 +419,43 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
     expect(await importInto(mirror)).toMatchObject({ [ITEM]: 'done' })
   })
 
-  test('files of a module that are not those that were exported are refused', async () => {
+  test('import rejects a module whose archive was replaced', async () => {
     const [{ module = '', version = '' } = {}] = modules
     await using source = await SourceFolder.make({ 'main.tf': '# something else' })
     const bytes = source.run('tar', '-cz', 'main.tf')
-    const path = await altered((entries) => {
+    const path = await tamperWithExport((entries) => {
       const at = entries.findIndex((entry) => entry.kind === 'record' && entry.key.join('/').includes(module))
       return entries.map((entry, index) => {
         return index === at + 1 && entry.kind === 'blob' ? { ...entry, bytes } : entry
       })
     })
-    await using inside = await startSealed()
-    expect(await importInto(inside, path)).toMatchObject({ [`${HOST}/${module} ${version}`]: 'CHECKSUM_MISMATCH' })
+    await using sealed = await startSealed()
+    expect(await importInto(sealed, path)).toMatchObject({ [`${HOST}/${module} ${version}`]: 'CHECKSUM_MISMATCH' })
   })
 
-  test('what is of no allowed origin is refused', async () => {
-    await using inside = await startMirror({
+  test('import rejects items from origins that are not allowed', async () => {
+    await using sealed = await startMirror({
       origin: { hosts: ['other.example.test'], address: origin.address, caPem: origin.caPem },
       config: { mode: 'sealed' },
     })
-    expect(new Set(Object.values(await importInto(inside)))).toEqual(new Set(['ORIGIN_NOT_ALLOWED']))
+    expect(new Set(Object.values(await importInto(sealed)))).toEqual(new Set(['ORIGIN_NOT_ALLOWED']))
   })
 
-  test('of a file that was cut off, all that is whole is cached, and the rest comes with the next import', async () => {
+  test('a truncated export imports its complete items, and the next import adds the rest', async () => {
     const whole = await readFile(file)
-    await using inside = await startSealed()
-    const path = join(folder, 'cut.tar')
+    await using sealed = await startSealed()
+    const path = join(directory, 'cut.tar')
     for (const part of [0.3, 0.6, 0.9]) {
       await writeFile(path, whole.subarray(0, Math.floor(part * whole.length)))
-      const { code, stderr } = await run(inside, 'import', path)
+      const { code, stderr } = await run(sealed, 'import', path)
       expect([code, stderr]).toEqual([1, expect.stringContaining('not a complete export')])
     }
-    const outcomes = Object.values(await importInto(inside))
+    const outcomes = Object.values(await importInto(sealed))
     expect(new Set(outcomes)).toEqual(new Set(['held', 'done']))
   })
 
-  test('a compressed export is imported, and another wrapper is named without a word of damage', async () => {
-    const path = join(folder, 'wrapped')
+  test('import accepts a gzipped export, and tells the user to unzip a zip instead of reporting damage', async () => {
+    const path = join(directory, 'wrapped')
     await writeFile(path, gzipSync(await readFile(file)))
     expect(await importInto(online, path)).toMatchObject({ [ITEM]: 'held' })
     await writeFile(path, (await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).body)
@@ -457,29 +464,29 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
     expect(stderr).not.toMatch(/damage|SHA-256/)
   })
 
-  test('a client that leaves in the middle is in the audit, and not as a fault of the mirror', async () => {
-    await using inside = await startSealed()
-    const { send, ...where } = targetOf(inside)
-    const authorization = `Bearer ${await readToken(inside)}`
+  test('an import that the client aborts is audited as an invalid request, and logs no error', async () => {
+    await using sealed = await startSealed()
+    const { send, ...where } = targetOf(sealed)
+    const authorization = `Bearer ${await readToken(sealed)}`
     const headers = { authorization, 'content-length': String((await stat(file)).size) }
     const request = send({ ...where, method: 'POST', path: '/admin/api/v1/import', agent: false, headers })
     request.on('error', () => undefined)
     const sent = Promise.withResolvers<void>()
     request.write((await readFile(file)).subarray(0, 20_000), () => sent.resolve())
     await sent.promise
-    await expect.poll(() => readdir(join(inside.dataDir, 'records/providers'))).not.toEqual([])
+    await expect.poll(() => readdir(join(sealed.dataDir, 'records/providers'))).not.toEqual([])
     request.destroy()
-    const audit = () => readFile(join(inside.dataDir, 'state/journals/audit.ndjson'), 'utf8')
+    const audit = () => readFile(join(sealed.dataDir, 'state/journals/audit.ndjson'), 'utf8')
     await expect.poll(audit).toMatch(/"action":"import".*"code":"REQUEST_INVALID"/)
-    expect(inside.logLines.filter(({ level }) => level === 'error')).toEqual([])
+    expect(sealed.logLines.filter(({ level }) => level === 'error')).toEqual([])
   })
 
   test.each([
-    ['something else', Buffer.from('{}')],
-    ['nothing', Buffer.alloc(0)],
-    ['zeros', Buffer.alloc(100_000)],
-  ])('%s is reported as no export', async (_, bytes) => {
-    const path = join(folder, 'foreign.tar')
+    ['a JSON file', Buffer.from('{}')],
+    ['an empty file', Buffer.alloc(0)],
+    ['a file of zeros', Buffer.alloc(100_000)],
+  ])('import reports that %s is not an export', async (_, bytes) => {
+    const path = join(directory, 'foreign.tar')
     await writeFile(path, bytes)
     expect(await run(online, 'import', path)).toMatchObject({
       code: 1,
@@ -488,8 +495,8 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
   })
 })
 
-/** Nine platforms, each with SHA256SUMS of its own that are as large as an origin may give them. */
-function withMuchEvidence(entries: Entries): Entries {
+/** Nine platforms, each with its own SHA256SUMS of the largest size that an origin may send. */
+function withOversizedChecksums(entries: Entries): Entries {
   const release = entries.find((entry) => entry.kind === 'record' && entry.key.at(-1) === 'release')
   if (release?.kind !== 'record') throw new Error('there is no release')
   const document = ReleaseRecord.parse(release.document)
@@ -509,7 +516,7 @@ function withLongName(entry: Entries[number]): Entries[number] {
   return { ...entry, document: JSON.parse(JSON.stringify(entry.document).replaceAll('acme/', `${'a'.repeat(1_000)}/`)) }
 }
 
-/** As an origin for OpenTofu states them, in every download document. */
+/** Adds hashes to all download metadata, as an OpenTofu registry does. */
 function withHashes(document: unknown, hashes: readonly string[]): unknown {
   const packages = { [CURRENT_PLATFORM]: { hashes } }
   return JSON.parse(JSON.stringify(document), (key, value) => (key === 'document' ? { ...value, packages } : value))

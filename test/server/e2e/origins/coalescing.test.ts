@@ -26,12 +26,12 @@ function sha256(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex')
 }
 
-/** Each once, however often they came. */
-function distinct(answers: readonly Answer[]): string[] {
-  return [...new Set(answers.map(({ status, body }) => `${status} ${sha256(body)}`))]
+/** The distinct combinations of status and body. */
+function distinct(responses: readonly Answer[]): string[] {
+  return [...new Set(responses.map(({ status, body }) => `${status} ${sha256(body)}`))]
 }
 
-/** Waits until the mirror has begun to answer all requests sent before: none of them is still on its way to it. */
+/** Waits until all requests that were sent earlier have reached the mirror. */
 async function untilArrived(mirror: TestMirror): Promise<void> {
   for (let i = 0; i < 3; i++) await mirror.ask('/healthz')
 }
@@ -39,10 +39,10 @@ async function untilArrived(mirror: TestMirror): Promise<void> {
 describe.each([
   ['acme/widget', 'verified'],
   ['other.example.test/beta/gadget-x', 'progressive'],
-])('cold clients of %s, delivery %s', (provider, delivery) => {
+])('concurrent requests for the uncached %s, with %s delivery', (provider, delivery) => {
   const config = { archives: { delivery } }
 
-  test('50 that ask step by step cost one request for each thing, get equal bytes, and the first may leave', async () => {
+  test('50 clients share one origin request per file and get the same bytes, even if the first disconnects', async () => {
     const release = await origin.publish({ provider, version: '1.0.0', archiveBytes: 2_000_000 })
     await using mirror = await startMirror({ origin, config })
 
@@ -51,9 +51,9 @@ describe.each([
     expect(indexes[0]?.json()).toEqual({ versions: { '1.0.0': {} } })
     expect(origin.requests.map(({ kind }) => kind)).toEqual(['discovery', 'versions'])
 
-    const documents = await times(CLIENTS, () => mirror.version(provider, '1.0.0'))
-    expect(distinct(documents)).toHaveLength(1)
-    const archives = documents[0]?.json().archives
+    const metadata = await times(CLIENTS, () => mirror.version(provider, '1.0.0'))
+    expect(distinct(metadata)).toHaveLength(1)
+    const archives = metadata[0]?.json().archives
     for (const { platform, sha256 } of release.packages) expect(archives[platform].hashes[0]).toBe(`zh:${sha256}`)
     const keys = Object.keys(origin.counts)
     expect(keys.map((key) => key.split(' ')[0]).toSorted()).toEqual(
@@ -62,21 +62,21 @@ describe.each([
     expect(Object.values(origin.counts)).toEqual(keys.map(() => 1))
 
     origin.fault({ kind: 'archive' }, { trickle: 1_500_000 })
-    const leaving = new AbortController()
-    const first = mirror.archive(provider, '1.0.0', 'linux_amd64', { signal: leaving.signal })
+    const controller = new AbortController()
+    const first = mirror.archive(provider, '1.0.0', 'linux_amd64', { signal: controller.signal })
     await origin.until(() => origin.count('archive') === 1)
     const others = times(CLIENTS - 1, () => mirror.archive(provider, '1.0.0', 'linux_amd64'))
     await untilArrived(mirror)
-    leaving.abort()
+    controller.abort()
     await expect(first).rejects.toThrow('aborted')
-    const answers = await others
-    expect(distinct(answers)).toEqual([`200 ${release.package('linux_amd64').sha256}`])
-    expect(new Set(answers.map(({ headers }) => headers['terramirror-cache']))).toEqual(new Set(['coalesced']))
+    const responses = await others
+    expect(distinct(responses)).toEqual([`200 ${release.package('linux_amd64').sha256}`])
+    expect(new Set(responses.map(({ headers }) => headers['terramirror-cache']))).toEqual(new Set(['coalesced']))
     expect(origin.count('archive')).toBe(1)
     expect(origin.aborted).toBe(0)
   })
 
-  test('50 that ask for everything at once, in no order, cost one request for each thing too', async () => {
+  test('50 clients that request all files in any order share one origin request per file', async () => {
     const release = await origin.publish({ provider, version: '1.0.0', archiveBytes: 300_000 })
     await using mirror = await startMirror({ origin, config })
     const all = await times(CLIENTS, (client) =>
@@ -104,65 +104,65 @@ const failures: [RequestKind, number, (mirror: TestMirror) => Promise<Answer>][]
 ]
 
 test.each(failures)(
-  'a failure at %s reaches all 50 clients that wait for it, and the next request tries again',
-  async (...[kind, things, ask]) => {
+  'a failed %s request fails all 50 waiting clients, and the next request tries again',
+  async (...[kind, requestCount, request]) => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config: { upstream: { retries: RETRIES } } })
     const arrived = Promise.withResolvers<void>()
     const fault = origin.fault({ kind }, { status: 500, until: arrived.promise })
-    const answers = times(CLIENTS, () => ask(mirror))
+    const responses = times(CLIENTS, () => request(mirror))
     await origin.until(() => fault.struck > 0)
     await untilArrived(mirror)
     arrived.resolve()
-    for (const answer of await answers) {
-      expect(answer.status).toBe(502)
-      expect(answer.json()).toMatchObject({
+    for (const response of await responses) {
+      expect(response.status).toBe(502)
+      expect(response.json()).toMatchObject({
         code: 'UPSTREAM_STATUS',
         upstream_status: 500,
         upstream_url: expect.stringMatching(/^https:\/\/registry\.example\.test\//),
         error: expect.stringContaining('500'),
-        request_id: answer.headers['x-request-id'],
+        request_id: response.headers['x-request-id'],
       })
     }
-    expect(fault.struck).toBe(things * (1 + RETRIES))
+    expect(fault.struck).toBe(requestCount * (1 + RETRIES))
 
     fault.clear()
-    const next = await times(CLIENTS, () => ask(mirror))
+    const next = await times(CLIENTS, () => request(mirror))
     expect(distinct(next)).toHaveLength(1)
     expect(next[0]?.status).toBe(200)
   },
 )
 
-test('a client that is cut while it waits costs nothing: the fetch goes on, and the retry joins it or comes from cache', async () => {
+test("a download continues after its client disconnects, and the client's retry joins it", async () => {
   const release = await origin.publish({ provider: 'acme/slow', version: '5.9.1', archiveBytes: 1_500_000 })
-  // The whole takes twice the limit of silence: only silence counts.
+  // The download takes twice the idle timeout, which limits only the time without data.
   await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '3s' } } })
   origin.fault({ kind: 'archive' }, { trickle: 250_000 })
-  const ask = (signal?: AbortSignal) =>
+  const request = (signal?: AbortSignal) =>
     mirror.archive('acme/slow', '5.9.1', 'linux_amd64', signal === undefined ? {} : { signal })
 
-  const impatient = new AbortController()
-  const cut = ask(impatient.signal)
+  const controller = new AbortController()
+  const cut = request(controller.signal)
   await origin.until(() => origin.count('archive') === 1)
-  impatient.abort()
+  controller.abort()
   await expect(cut).rejects.toThrow('aborted')
-  const retry = await ask()
-  const later = await ask()
-  for (const answer of [retry, later]) expect(sha256(answer.body)).toBe(release.package('linux_amd64').sha256)
+  const retry = await request()
+  const later = await request()
+  for (const response of [retry, later]) expect(sha256(response.body)).toBe(release.package('linux_amd64').sha256)
   expect(retry.headers['terramirror-cache']).toBe('coalesced')
   expect(later.headers['terramirror-cache']).toBe('hit')
   expect(origin.count('archive')).toBe(1)
   expect(origin.aborted).toBe(0)
 })
 
-test('a fetch whose only client was cut is finished, and found in the cache', async () => {
+test('a download whose only client disconnected is completed and cached', async () => {
   const release = await origin.publish({ provider: 'acme/left', version: '1.0.0', archiveBytes: 400_000 })
   await using mirror = await startMirror({ origin })
   origin.fault({ kind: 'archive' }, { trickle: 400_000 })
-  const impatient = new AbortController()
-  const cut = mirror.archive('acme/left', '1.0.0', 'darwin_arm64', { signal: impatient.signal })
+  const controller = new AbortController()
+  const cut = mirror.archive('acme/left', '1.0.0', 'darwin_arm64', { signal: controller.signal })
   await origin.until(() => origin.count('archive') === 1)
-  impatient.abort()
+  controller.abort()
   await expect(cut).rejects.toThrow('aborted')
   await origin.until(() => origin.requests.some(({ kind, outcome }) => kind === 'archive' && outcome === 'answered'))
   origin.fault({ kind: 'archive' }, { status: 500 })
@@ -171,7 +171,7 @@ test('a fetch whose only client was cut is finished, and found in the cache', as
   expect(origin.count('archive')).toBe(1)
 })
 
-test('a client that is cut in mid-body takes the rest by range, without another request to the origin', async () => {
+test('an interrupted client resumes with a range request, without another download from the origin', async () => {
   const release = await origin.publish({
     provider: 'acme/large',
     version: '1.0.0',
@@ -198,12 +198,12 @@ test('a client that is cut in mid-body takes the rest by range, without another 
   expect(rest.body.equals(whole.body.subarray(bytes))).toBe(true)
   expect(origin.count('archive')).toBe(1)
   const cut = mirror.logLines.find(({ msg, aborted }) => msg === 'request' && aborted === true)
-  // What the client has taken, and at most what was on its way.
+  // The logged bytes are those that the client received, plus at most those in transit.
   expect(cut?.bytes).toBeGreaterThan(bytes / 2)
   expect(cut).not.toHaveProperty('err')
 })
 
-test('200 clients at once with all kinds of requests to a warm mirror are all served right, and none is refused', {
+test('a warm mirror correctly serves 200 concurrent clients with mixed requests', {
   timeout: 120_000,
 }, async () => {
   const providers = ['acme/one', 'acme/two', 'other.example.test/acme/three']
@@ -221,11 +221,11 @@ test('200 clients at once with all kinds of requests to a warm mirror are all se
     expect((await mirror.archive(provider, version, platform)).status).toBe(200)
   }
   origin.reset()
-  const documents = new Map<string, string>()
-  const assertSameDocument = (name: string, { status, body }: Answer): void => {
+  const metadata = new Map<string, string>()
+  const assertSameMetadata = (name: string, { status, body }: Answer): void => {
     expect(status, name).toBe(200)
-    expect(body.toString(), name).toBe(documents.get(name) ?? body.toString())
-    documents.set(name, body.toString())
+    expect(body.toString(), name).toBe(metadata.get(name) ?? body.toString())
+    metadata.set(name, body.toString())
   }
   const names = [...digests.keys()]
   const requests: ((name: string, digest: string) => Promise<void>)[] = [
@@ -245,15 +245,15 @@ test('200 clients at once with all kinds of requests to a warm mirror are all se
     },
     async (name) => {
       const [provider = ''] = name.split(' ')
-      assertSameDocument(provider, await mirror.index(provider))
+      assertSameMetadata(provider, await mirror.index(provider))
     },
     async (name) => {
       const [provider = '', version = ''] = name.split(' ')
-      const answer = await mirror.version(provider, version)
-      expect(Object.keys(answer.json().archives)).toHaveLength(PLATFORMS.length)
-      // An h1 may be computed while we ask, so the documents may differ in that; the signed hash is always first.
+      const response = await mirror.version(provider, version)
+      expect(Object.keys(response.json().archives)).toHaveLength(PLATFORMS.length)
+      // An h1 may be computed during the test, so the responses may differ in that. The signed hash is always first.
       for (const platform of PLATFORMS) {
-        const [first] = answer.json().archives[platform].hashes
+        const [first] = response.json().archives[platform].hashes
         expect(first).toBe(`zh:${digests.get(`${provider} ${version} ${platform}`)}`)
       }
     },

@@ -5,11 +5,11 @@ import { startOrigin } from '../../../fixtures/origin/origin.ts'
 const provider = 'acme/widget'
 const platforms = ['linux_amd64']
 
-describe.concurrent('a list that is requested during a slow first discovery', () => {
+describe.concurrent('a version list request during a slow first discovery', () => {
   test.each([
     ['is used if discovery confirms its URL', '/v1/providers/', 200],
     ['is dropped if discovery names another URL', '/elsewhere/', 404],
-  ])('%s', async (_name, service, status) => {
+  ])('a speculatively requested version list %s', async (_name, service, status) => {
     await using origin = await startOrigin()
     await origin.publish({ provider, version: '1.0.0', platforms })
     await using mirror = await startMirror({ origin })
@@ -19,12 +19,12 @@ describe.concurrent('a list that is requested during a slow first discovery', ()
   })
 })
 
-describe.concurrent('checksums that are requested during a slow download document', () => {
+describe.concurrent('checksum requests while the download metadata is slow', () => {
   test.each([
-    ['are used if the document confirms their URLs', {}, 200],
-    ['are dropped if the document names another URL', { shasums_signature_url: '/missing' }, 502],
+    ['are used if the download metadata confirms their URLs', {}, 200],
+    ['are dropped if the download metadata names another URL', { shasums_signature_url: '/missing' }, 502],
     ['are verified like all others', { shasum: 'a'.repeat(64) }, 502],
-  ])('%s', async (_name, change, status) => {
+  ])('speculatively requested checksums %s', async (_name, change, status) => {
     await using origin = await startOrigin()
     await origin.publish({ provider, version: '1.0.0', platforms })
     await origin.publish({
@@ -36,9 +36,9 @@ describe.concurrent('checksums that are requested during a slow download documen
     await using mirror = await startMirror({ origin })
     await mirror.version(provider, '1.0.0')
     origin.fault({ kind: 'download', version: '2.0.0', times: 1 }, { delayMs: 3_500 })
-    const answer = mirror.version(provider, '2.0.0')
+    const response = mirror.version(provider, '2.0.0')
     await origin.until(() => origin.count(`signature ${provider} 2.0.0`) > 0)
-    expect((await answer).status).toBe(status)
+    expect((await response).status).toBe(status)
     if (status === 200) expect(origin.count(`sums ${provider} 2.0.0`)).toBe(1)
   })
 })

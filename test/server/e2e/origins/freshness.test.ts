@@ -23,29 +23,32 @@ beforeEach(() => {
 })
 afterAll(() => opened.disposeAsync())
 
-async function platformsIn(version: string): Promise<string[]> {
-  const answer = await mirror.version(provider, version)
-  expect(answer.status).toBe(200)
-  return Object.keys(answer.json().archives)
+async function fetchPlatforms(version: string): Promise<string[]> {
+  const response = await mirror.version(provider, version)
+  expect(response.status).toBe(200)
+  return Object.keys(response.json().archives)
 }
 
-describe('absence is believed for at most a minute', () => {
+describe('negative caching', () => {
   const lifetimes = [undefined, 'public, max-age=604800, immutable']
-  test.each(lifetimes)('a provider that appears, though its 404 said Cache-Control: %s', async (lifetime) => {
-    const headers: Record<string, string> = lifetime === undefined ? {} : { 'cache-control': lifetime }
-    const missing = origin.fault({ provider, kind: 'versions' }, { status: 404, headers })
-    expect((await mirror.index(provider)).status).toBe(404)
-    await origin.publish({ provider, version: '1.0.0' })
-    missing.clear()
-    const remembered = await mirror.index(provider)
-    expect([remembered.status, remembered.headers['terramirror-cache']]).toEqual([404, 'negative'])
-    expect(missing.struck).toBe(1)
-    clock.advance(60 * SECOND)
-    expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
-    expect(await platformsIn('1.0.0')).toHaveLength(4)
-  })
+  test.each(lifetimes)(
+    'a newly published provider appears within a minute, even if its 404 had Cache-Control: %s',
+    async (lifetime) => {
+      const headers: Record<string, string> = lifetime === undefined ? {} : { 'cache-control': lifetime }
+      const missing = origin.fault({ provider, kind: 'versions' }, { status: 404, headers })
+      expect((await mirror.index(provider)).status).toBe(404)
+      await origin.publish({ provider, version: '1.0.0' })
+      missing.clear()
+      const cached = await mirror.index(provider)
+      expect([cached.status, cached.headers['terramirror-cache']]).toEqual([404, 'negative'])
+      expect(missing.struck).toBe(1)
+      clock.advance(60 * SECOND)
+      expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
+      expect(await fetchPlatforms('1.0.0')).toHaveLength(4)
+    },
+  )
 
-  test('a negative lifetime over a minute is a wrong configuration', async () => {
+  test('a freshness.notFound of more than a minute is a configuration error', async () => {
     const start = startMirror({ origin, config: { freshness: { notFound: '2m' } } })
     await expect(start).rejects.toMatchObject({ code: 'CONFIGURATION' })
   })
@@ -57,15 +60,15 @@ describe('absence is believed for at most a minute', () => {
     ['a broken connection', { drop: true }],
     ['a web page', { contentType: 'text/html', body: '<html/>' }],
   ]
-  test.each(outages)('%s is never remembered as absence, nor at all', async (_what, behaviour) => {
+  test.each(outages)('%s from the origin returns 502 and is never cached', async (_what, behavior) => {
     await origin.publish({ provider, version: '1.0.0' })
-    const outage = origin.fault({ provider, kind: 'versions' }, behaviour)
+    const outage = origin.fault({ provider, kind: 'versions' }, behavior)
     expect((await mirror.index(provider)).status).toBe(502)
     outage.clear()
     expect((await mirror.index(provider)).status).toBe(200)
   })
 
-  test('429 is over when its pause is', async () => {
+  test('requests succeed again once the Retry-After of a 429 has passed', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     const limit = origin.fault({ provider, kind: 'versions' }, { status: 429, headers: { 'retry-after': '20' } })
     expect((await mirror.index(provider)).status).toBe(503)
@@ -75,17 +78,17 @@ describe('absence is believed for at most a minute', () => {
   })
 })
 
-describe('a new version is seen without a restart', () => {
-  /** A server that knows when nothing of it ever changed, as far as a date can tell. */
-  function answerDatesWith304(): void {
+describe('newly published versions', () => {
+  /** Makes the origin respond to every If-Modified-Since with 304, even after a change. */
+  function alwaysRespondNotModified(): void {
     const headers = { 'last-modified': 'Mon, 01 Jan 2024 00:00:00 GMT' }
     origin.fault({ provider, kind: 'versions' }, { headers })
     const conditional = ({ headers: sent }: { headers: object }): boolean => 'if-modified-since' in sent
     origin.fault({ provider, kind: 'versions', when: conditional }, { status: 304, headers })
   }
 
-  test('in the list, after its lifetime', async () => {
-    answerDatesWith304()
+  test('a new version appears in the version list after the cached list expires', async () => {
+    alwaysRespondNotModified()
     await origin.publish({ provider, version: '1.0.0' })
     expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
     await origin.publish({ provider, version: '1.1.0' })
@@ -94,12 +97,12 @@ describe('a new version is seen without a restart', () => {
     expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {}, '1.1.0': {} } })
   })
 
-  test('by its name at once: asking for it refreshes the list one time', async () => {
-    answerDatesWith304()
+  test('requesting a new version directly serves it immediately and refreshes the list once', async () => {
+    alwaysRespondNotModified()
     await origin.publish({ provider, version: '1.0.0' })
     await mirror.index(provider)
     await origin.publish({ provider, version: '1.1.0' })
-    expect(await platformsIn('1.1.0')).toHaveLength(4)
+    expect(await fetchPlatforms('1.1.0')).toHaveLength(4)
     expect(origin.count(`versions ${provider}`)).toBe(2)
     expect((await mirror.archive(provider, '1.1.0', 'linux_amd64')).status).toBe(200)
     expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {}, '1.1.0': {} } })
@@ -109,51 +112,54 @@ describe('a new version is seen without a restart', () => {
   test.each([
     ['a fresh', 0],
     ['an expired', 10 * MINUTE],
-  ])('from a slow origin too, although %s list without it is cached', async (_, age) => {
+  ])('a new version is served from a slow origin even if %s version list without it is cached', async (_, age) => {
     await origin.publish({ provider, version: '1.0.0' })
     await mirror.index(provider)
     await origin.publish({ provider, version: '1.1.0' })
     clock.advance(age)
-    // Longer than a request waits before it settles for an old list.
+    // Longer than a request waits before it falls back to a stale list.
     origin.fault({ provider, kind: 'versions' }, { delayMs: 2 * SECOND })
-    expect(await platformsIn('1.1.0')).toHaveLength(4)
+    expect(await fetchPlatforms('1.1.0')).toHaveLength(4)
   })
 
-  test('asking for a hundred versions that do not exist does not refresh a list a hundred times', async () => {
+  test('requests for a hundred nonexistent versions cause at most two list refreshes', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     await mirror.index(provider)
     const invented = Array.from({ length: 100 }, (_, each) => `9.0.${each}`)
-    const answers = await Promise.all(invented.map((version) => mirror.version(provider, version)))
-    expect(answers.filter(({ body }) => body.toString() !== '{"archives":{}}')).toEqual([])
+    const responses = await Promise.all(invented.map((version) => mirror.version(provider, version)))
+    expect(responses.filter(({ body }) => body.toString() !== '{"archives":{}}')).toEqual([])
     expect(origin.count(`versions ${provider}`)).toBeLessThanOrEqual(3)
   })
 })
 
-describe('a release that is published piece by piece', () => {
-  test.each(['linux_amd64', 'windows_amd64'])('%s comes later: it appears without a restart', async (late) => {
-    await origin.publish({ provider, version: '1.0.0' })
-    const missing = origin.fault({ provider, kind: 'download', platform: late }, { status: 404 })
-    expect(await platformsIn('1.0.0')).not.toContain(late)
-    expect((await mirror.archive(provider, '1.0.0', late)).json().code).toBe('PLATFORM_NOT_FOUND')
-    expect((await mirror.archive(provider, '1.0.0', 'linux_arm64')).status).toBe(200)
-    missing.clear()
-    clock.advance(60 * SECOND)
-    expect(await platformsIn('1.0.0')).toContain(late)
-    expect((await mirror.archive(provider, '1.0.0', late)).status).toBe(200)
-  })
+describe('a release that is published gradually', () => {
+  test.each(['linux_amd64', 'windows_amd64'])(
+    'the platform %s appears within a minute if it is published late',
+    async (late) => {
+      await origin.publish({ provider, version: '1.0.0' })
+      const missing = origin.fault({ provider, kind: 'download', platform: late }, { status: 404 })
+      expect(await fetchPlatforms('1.0.0')).not.toContain(late)
+      expect((await mirror.archive(provider, '1.0.0', late)).json().code).toBe('PLATFORM_NOT_FOUND')
+      expect((await mirror.archive(provider, '1.0.0', 'linux_arm64')).status).toBe(200)
+      missing.clear()
+      clock.advance(60 * SECOND)
+      expect(await fetchPlatforms('1.0.0')).toContain(late)
+      expect((await mirror.archive(provider, '1.0.0', late)).status).toBe(200)
+    },
+  )
 
-  test('the list names it before any of its files is there', async () => {
+  test('a version that is listed before its files exist is served once they are published', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     const missing = origin.fault({ provider, kind: ['download', 'sums', 'signature', 'archive'] }, { status: 404 })
-    expect(await platformsIn('1.0.0')).toEqual([])
+    expect(await fetchPlatforms('1.0.0')).toEqual([])
     expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(404)
     missing.clear()
     clock.advance(60 * SECOND)
-    expect(await platformsIn('1.0.0')).toHaveLength(4)
+    expect(await fetchPlatforms('1.0.0')).toHaveLength(4)
     expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('a platform is added to a version that is held: it is listed after the lifetime of the list', async () => {
+  test('a platform that is added to a cached version appears after the version list expires', async () => {
     const files = { LICENSE: Buffer.from('the same for every platform and generation') }
     const publication = { provider, version: '1.0.0', files, platforms: ['linux_amd64'] }
     await origin.publish(publication)
@@ -161,27 +167,30 @@ describe('a release that is published piece by piece', () => {
     await origin.publish({ ...publication, platforms: ['linux_amd64', 'darwin_arm64'] })
     clock.advance(6 * MINUTE)
     await mirror.index(provider)
-    await expect.poll(() => platformsIn('1.0.0')).toEqual(['darwin_arm64', 'linux_amd64'])
+    await expect.poll(() => fetchPlatforms('1.0.0')).toEqual(['darwin_arm64', 'linux_amd64'])
     expect((await mirror.archive(provider, '1.0.0', 'darwin_arm64')).status).toBe(200)
   })
 })
 
 describe('a platform that was never built', () => {
-  test.each(['darwin_arm64', 'plan9_386'])('%s is left out of the document, its archive is 404', async (platform) => {
-    await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64', 'darwin_amd64'] })
-    expect(await platformsIn('1.0.0')).toEqual(['darwin_amd64', 'linux_amd64'])
-    const archive = await mirror.archive(provider, '1.0.0', platform)
-    expect([archive.status, archive.json().code]).toEqual([404, 'PLATFORM_NOT_FOUND'])
-    expect(archive.json().error).toContain(platform)
-  })
+  test.each(['darwin_arm64', 'plan9_386'])(
+    'the unpublished platform %s is omitted from VERSION.json, and its archive returns 404',
+    async (platform) => {
+      await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64', 'darwin_amd64'] })
+      expect(await fetchPlatforms('1.0.0')).toEqual(['darwin_amd64', 'linux_amd64'])
+      const archive = await mirror.archive(provider, '1.0.0', platform)
+      expect([archive.status, archive.json().code]).toEqual([404, 'PLATFORM_NOT_FOUND'])
+      expect(archive.json().error).toContain(platform)
+    },
+  )
 })
 
-describe('lifetimes are separate', () => {
-  test('a list is asked for again after its own, an archive never', async () => {
+describe('cache lifetimes', () => {
+  test('an expired version list is fetched again, but an archive never is', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     const installAll = async (): Promise<void> => {
       await mirror.index(provider)
-      await platformsIn('1.0.0')
+      await fetchPlatforms('1.0.0')
       expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
     }
     await installAll()
@@ -193,15 +202,15 @@ describe('lifetimes are separate', () => {
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('within their lifetime nothing at all is asked', async () => {
+  test('fresh cached responses cause no request to the origin', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     await mirror.index(provider)
-    await platformsIn('1.0.0')
+    await fetchPlatforms('1.0.0')
     await mirror.archive(provider, '1.0.0', 'linux_amd64')
     origin.reset()
     clock.advance(4 * MINUTE)
     await mirror.index(provider)
-    await platformsIn('1.0.0')
+    await fetchPlatforms('1.0.0')
     await mirror.archive(provider, '1.0.0', 'linux_amd64')
     expect(origin.requests.filter((request) => [provider, undefined].includes(request.provider))).toEqual([])
   })

@@ -21,7 +21,7 @@ beforeEach(() => {
 })
 afterAll(() => opened.disposeAsync())
 
-/** Hosts that documents point to stand on loopback here, under `/at/HOST/` of another authority. */
+/** The hosts that metadata links to are on loopback here, under `/at/HOST/` at the origin's IP address. */
 function start(more: Record<string, unknown> = {}): Promise<TestMirror> {
   return startMirror({ origin, config: { origins: { [HOST]: { allowPrivateAddresses: true, ...more } } } })
 }
@@ -32,32 +32,32 @@ async function expectInstallable(mirror: TestMirror, release: Release): Promise<
   expect(Object.keys(archives)).toHaveLength(4)
   const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
   expect(archive.body.equals(await release.package('linux_amd64').bytes())).toBe(true)
-  for (const answer of [await mirror.index(provider), await mirror.version(provider, '1.0.0')]) {
-    expect(`${answer.body}${JSON.stringify(answer.headers)}`).not.toMatch(/127\.0\.0\.1|cdn\.example|https:/)
+  for (const response of [await mirror.index(provider), await mirror.version(provider, '1.0.0')]) {
+    expect(`${response.body}${JSON.stringify(response.headers)}`).not.toMatch(/127\.0\.0\.1|cdn\.example|https:/)
   }
 }
 
-/** Answers `path` of the origin with a JSON document. */
-function answer(path: string, document: JsonDocument): void {
+/** Makes the origin respond to `path` with JSON. */
+function stubJson(path: string, document: JsonDocument): void {
   const body = JSON.stringify(document)
   origin.fault({ when: ({ url }) => url === path }, { status: 200, contentType: 'application/json', body })
 }
 
-describe('where service discovery points', () => {
+describe('service URLs in the discovery document', () => {
   const services: [string, () => string, string][] = [
     ['a path', () => '/v1/providers/', '/v1/providers/acme/widget/versions'],
-    ['a path without its last slash', () => '/v1/providers', '/v1/providers/acme/widget/versions'],
+    ['a path without a trailing slash', () => '/v1/providers', '/v1/providers/acme/widget/versions'],
     ['another path', () => '/api/tf/', '/api/tf/acme/widget/versions'],
     ['a relative path', () => '../api/tf/', '/api/tf/acme/widget/versions'],
-    ['a relative path without its last slash', () => '../api/tf', '/api/tf/acme/widget/versions'],
+    ['a relative path without a trailing slash', () => '../api/tf', '/api/tf/acme/widget/versions'],
     ['a path beside the document', () => 'tf/', '/.well-known/tf/acme/widget/versions'],
-    ['a whole URL', () => `https://${HOST}/x/`, '/x/acme/widget/versions'],
-    ['a whole URL at another host', () => `${origin.url(CDN)}x/`, `/at/${CDN}/x/acme/widget/versions`],
-    ['a whole URL with a query', () => `https://${HOST}/x/?secret=1`, '/x/acme/widget/versions'],
+    ['an absolute URL', () => `https://${HOST}/x/`, '/x/acme/widget/versions'],
+    ['an absolute URL at another host', () => `${origin.url(CDN)}x/`, `/at/${CDN}/x/acme/widget/versions`],
+    ['an absolute URL with a query', () => `https://${HOST}/x/?secret=1`, '/x/acme/widget/versions'],
   ]
-  test.each(services)('%s', async (_what, service, path) => {
-    answer('/.well-known/terraform.json', { 'providers.v1': service(), 'modules.v1': '/m/', 'other.v9': 7 })
-    answer(path, { versions: [{ version: '3.2.1', protocols: ['5.0'], platforms: [] }] })
+  test.each(services)('the providers.v1 service URL can be %s', async (_what, service, path) => {
+    stubJson('/.well-known/terraform.json', { 'providers.v1': service(), 'modules.v1': '/m/', 'other.v9': 7 })
+    stubJson(path, { versions: [{ version: '3.2.1', protocols: ['5.0'], platforms: [] }] })
     await using mirror = await start()
     expect((await mirror.index('acme/widget')).json()).toEqual({ versions: { '3.2.1': {} } })
     // If discovery is slow, the usual path is requested too.
@@ -65,16 +65,16 @@ describe('where service discovery points', () => {
     expect(urls.sort()).toEqual(['/.well-known/terraform.json', path].sort())
   })
 
-  test('a relative path behind a redirect to another host belongs to that host', async () => {
+  test('a relative service URL is resolved against the host that discovery redirected to', async () => {
     const target = `${origin.url(CDN)}deep/inside/discovery.json`
     origin.fault({ kind: 'discovery', host: HOST }, { redirect: target })
-    answer(`/at/${CDN}/deep/inside/discovery.json`, { 'providers.v1': '../api/tf' })
-    answer(`/at/${CDN}/deep/api/tf/acme/widget/versions`, { versions: [{ version: '3.2.1' }] })
+    stubJson(`/at/${CDN}/deep/inside/discovery.json`, { 'providers.v1': '../api/tf' })
+    stubJson(`/at/${CDN}/deep/api/tf/acme/widget/versions`, { versions: [{ version: '3.2.1' }] })
     await using mirror = await start()
     expect((await mirror.index('acme/widget')).json()).toEqual({ versions: { '3.2.1': {} } })
   })
 
-  test('services in the configuration are used instead, unasked', async () => {
+  test('configured service URLs are used without a discovery request', async () => {
     const release = await origin.publish({ provider, version: '1.0.0' })
     await using mirror = await start({ services: { 'providers.v1': `${origin.url(HOST)}v1/providers/` } })
     origin.fault({ kind: 'discovery' }, { status: 500 })
@@ -83,9 +83,12 @@ describe('where service discovery points', () => {
   })
 })
 
-describe('links in documents are resolved against the document', () => {
+describe('links in download metadata', () => {
   const shapes: [string, (document: JsonDocument) => JsonDocument][] = [
-    ['relative to it', (each) => ({ ...each, download_url: `../../../../../../..${String(each.download_url)}` })],
+    [
+      'that are relative to the metadata URL',
+      (each) => ({ ...each, download_url: `../../../../../../..${String(each.download_url)}` }),
+    ],
     [
       'with dot segments and doubled slashes in a query',
       (each) => ({ ...each, download_url: `${String(each.download_url)}?next=//../x` }),
@@ -95,7 +98,7 @@ describe('links in documents are resolved against the document', () => {
       (each) => ({ ...each, download_url: `${origin.url(CDN)}${String(each.download_url).slice(1)}` }),
     ],
     [
-      'sums and signature at another host',
+      'to checksums and a signature at another host',
       (each) => ({
         ...each,
         shasums_url: `${origin.url(CDN)}${String(each.shasums_url).slice(1)}`,
@@ -104,23 +107,23 @@ describe('links in documents are resolved against the document', () => {
     ],
     ['without a scheme', (each) => ({ ...each, download_url: `//${HOST}${String(each.download_url)}` })],
     [
-      'relative, and the sums by root',
+      'that are relative, with root-relative checksums',
       (each) => {
         const file = String(each.download_url).split('/').slice(-2).join('/')
         return { ...each, download_url: `../../../../../../../releases/${HOST}/${provider}/1.0.0/${file}` }
       },
     ],
   ]
-  test.each(shapes)('%s', async (_what, document) => {
+  test.each(shapes)('the mirror resolves download links %s', async (_what, document) => {
     const release = await origin.publish({ provider, version: '1.0.0', document })
     await expectInstallable(mirror, release)
   })
 
-  test('after a redirect of the document, against where it was found', async () => {
+  test('relative links in redirected metadata are resolved against the final URL', async () => {
     const moved = '/moved/deep/down/document.json'
     const release = await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'] })
     const file = String(release.document('linux_amd64')?.download_url)
-    answer(moved, {
+    stubJson(moved, {
       ...release.document('linux_amd64'),
       download_url: `../..${file.replace('/releases', '/../releases')}`,
     })
@@ -129,22 +132,25 @@ describe('links in documents are resolved against the document', () => {
     expect(archive.body.equals(await release.package('linux_amd64').bytes())).toBe(true)
   })
 
-  test.each([301, 302, 303, 307, 308])('archives and sums may redirect with %i', async (status) => {
-    const release = await origin.publish({ provider, version: '1.0.0' })
-    origin.fault(
-      { kind: ['archive', 'sums', 'signature'], host: HOST },
-      { status, redirect: ({ url }) => `${origin.url(CDN)}${url.slice(1)}` },
-    )
-    await expectInstallable(mirror, release)
-  })
+  test.each([301, 302, 303, 307, 308])(
+    'the mirror follows a %i redirect for archives, checksums and signatures',
+    async (status) => {
+      const release = await origin.publish({ provider, version: '1.0.0' })
+      origin.fault(
+        { kind: ['archive', 'sums', 'signature'], host: HOST },
+        { status, redirect: ({ url }) => `${origin.url(CDN)}${url.slice(1)}` },
+      )
+      await expectInstallable(mirror, release)
+    },
+  )
 
   const outOfBounds: [string, Record<string, unknown>, () => string][] = [
     ['a private address', { allowPrivateAddresses: false }, () => `${origin.url(CDN)}x.zip`],
     ['a host outside allowedHosts', { allowedHosts: ['*.acme.example'] }, () => `${origin.url(CDN)}x.zip`],
     ['plain http', {}, () => `http://${HOST}/x.zip`],
-    ['an address that no origin has', {}, () => `https://${origin.address.replace('127.0.0.1', '0.0.0.0')}/x.zip`],
+    ['the unspecified address', {}, () => `https://${origin.address.replace('127.0.0.1', '0.0.0.0')}/x.zip`],
   ]
-  test.each(outOfBounds)('a link to %s is refused before anybody is called', async (_what, rules, link) => {
+  test.each(outOfBounds)('a download link to %s is rejected before any request is sent', async (_what, rules, link) => {
     const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: link() })
     await origin.publish({ provider, version: '1.0.0', document })
     await using mirror = await start(rules)
@@ -154,19 +160,19 @@ describe('links in documents are resolved against the document', () => {
   })
 })
 
-describe('a front that compresses changes nothing', () => {
+describe('an origin behind a compressing reverse proxy', () => {
   test.each([
-    ['the list', { kind: 'versions' }],
+    ['the version list', { kind: 'versions' }],
     ['SHA256SUMS and its signature', { kind: ['sums', 'signature'] }],
     ['the archive', { kind: 'archive' }],
-  ] as const)('%s with Content-Encoding: gzip', async (_what, matcher) => {
+  ] as const)('the mirror accepts %s with Content-Encoding: gzip', async (_what, matcher) => {
     const release = await origin.publish({ provider, version: '1.0.0' })
     const packed = origin.fault({ ...matcher, provider }, { gzip: true })
     await expectInstallable(mirror, release)
     expect(packed.struck).toBeGreaterThan(0)
   })
 
-  test('everything with Content-Encoding: gzip, service discovery included', async () => {
+  test('a provider installs if every origin response is gzip-encoded, including service discovery', async () => {
     const release = await origin.publish({ provider, version: '1.0.0' })
     await using mirror = await start()
     origin.fault({}, { gzip: true })
@@ -174,14 +180,14 @@ describe('a front that compresses changes nothing', () => {
     expect(origin.count('discovery')).toBe(1)
   })
 
-  test.each(['br', 'gzip'])('an archive in a coding that it is not in (%s) is refused', async (encoding) => {
+  test.each(['br', 'gzip'])('an archive that falsely declares Content-Encoding: %s is rejected', async (encoding) => {
     await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ kind: 'archive' }, { headers: { 'content-encoding': encoding } })
     const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
     expect([archive.status, archive.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
   })
 
-  test('archives are asked for as they are', async () => {
+  test('archives are requested with Accept-Encoding: identity', async () => {
     await origin.publish({ provider, version: '1.0.0' })
     await mirror.archive(provider, '1.0.0', 'linux_amd64', { headers: { 'accept-encoding': 'gzip' } })
     const archives = origin.requests.filter(({ kind }) => kind === 'archive')

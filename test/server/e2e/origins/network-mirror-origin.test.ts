@@ -13,7 +13,7 @@ const UNSIGNED = { allowPrivateAddresses: true, verification: { signatures: 'whe
 
 const h1Of = (program: string) => `h1:${hash('sha256', `${hash('sha256', program)}  ${PROGRAM}\n`, 'base64')}`
 
-test('a directory on a web server is an origin, and its hashes are enforced', async () => {
+test('a static network mirror on a web server works as an origin, and its hashes are enforced', async () => {
   const zip = zipOf({ [PROGRAM]: 'program' })
   const archives = (url: string, hashes?: string[]) => JSON.stringify({ archives: { [LINUX]: { url, hashes } } })
   const files: Files = {
@@ -45,7 +45,7 @@ test('a directory on a web server is an origin, and its hashes are enforced', as
   }
   expect(requests.filter((name) => name === 'wrong.zip')).toHaveLength(1)
 
-  // Until then, the copy that was downloaded for its hashes would be served.
+  // Without a restart, the copy that was downloaded for its hashes would be served.
   await mirror.restart()
   files['plain.zip'] = zipOf({ [PROGRAM]: 'rebuilt before anyone installed it' })
   await expect.poll(async () => (await mirror.archive(TOOL, '1.1.0', LINUX)).body).toEqual(files['plain.zip'])
@@ -57,7 +57,7 @@ test('a directory on a web server is an origin, and its hashes are enforced', as
   expect(findings.filter(({ check }) => check.startsWith('origin'))).toMatchObject([{ verdict: 'ok' }])
 })
 
-test('another mirror is an origin, and no archive is fetched for metadata', async () => {
+test('another Terramirror works as an origin, and metadata requests download no archive from it', async () => {
   await using origin = await startOrigin()
   const [host = ''] = origin.hosts
   await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: [LINUX, 'darwin_arm64'] })

@@ -31,7 +31,7 @@ const start = (config: Record<string, unknown> = {}) =>
   startMirror({ origin, config: { programs: site.programs, upstream: { retries: 0 }, ...config } })
 const as = (name: string) => ({ headers: { authorization: `Bearer ${tokenOf(name)}` } })
 
-/** What tfenv makes of the page. */
+/** The versions that tfenv would find on the page. */
 async function listed(at: TestMirror, path = SITES.terraform): Promise<string[]> {
   const page = (await at.ask(path)).body.toString()
   return [...new Set(page.match(/\d+\.\d+\.\d+(?:-(?:rc|beta|alpha|oci)-?\d*)?/g))]
@@ -56,8 +56,8 @@ beforeAll(async () => {
 })
 afterAll(() => opened.disposeAsync())
 
-describe("the makers' paths", () => {
-  test('serve the files unchanged, and each archive is downloaded once', async () => {
+describe('the mirrored vendor release sites', () => {
+  test('program release files are served unchanged, and each archive is downloaded once', async () => {
     for (const { archive, sums, signature } of [terraform, terragrunt]) {
       const responses = await Promise.all([archive, archive, sums, signature].map((path) => mirror.ask(path)))
       expect(responses.map(({ body }) => body)).toEqual(
@@ -74,7 +74,7 @@ describe("the makers' paths", () => {
     expect(mirror.logText).not.toContain('has no h1')
   })
 
-  test('list versions newest first, with links that work with and without the last slash', async () => {
+  test('program versions are listed newest first, with links that work with and without a trailing slash', async () => {
     expect(await listed(mirror)).toEqual(['1.11.0-rc1', '1.10.0', '1.9.8', '1.5.7'])
     for (const path of [SITES.tofu, SITES.tofu.slice(0, -1)]) {
       const [, link = ''] = /href="(.*?)"/.exec((await mirror.ask(path)).body.toString()) ?? []
@@ -83,7 +83,7 @@ describe("the makers' paths", () => {
     expect((await mirror.ask(`${SITES.tofu}v1.8.0/`)).body.toString()).toContain('"tofu_1.8.0_windows_amd64.zip"')
   })
 
-  test("give index.json as hc-install needs it, and cosign's files as they are", async () => {
+  test('index.json has the format that hc-install needs, and cosign files are served unchanged', async () => {
     const index = await mirror.ask(`${SITES.terraform}1.9.8/index.json`)
     expect(index.headers['content-type']).toBe('application/json')
     expect(index.json()).toMatchObject({ version: '1.9.8', shasums_signature: 'terraform_1.9.8_SHA256SUMS.sig' })
@@ -94,7 +94,7 @@ describe("the makers' paths", () => {
     expect((await mirror.ask(`${sums}.sig`)).status).toBe(404)
   })
 
-  test('tell an outage from a missing version, and need no list for an exact version', async () => {
+  test('an outage returns 502, a missing program version 404, and an exact version needs no version list', async () => {
     await using down = await startReleaseSite()
     const { archive } = await down.publish('terraform', '1.9.8')
     down.files.set(SITES.terraform, 503).set(`${SITES.terraform}1.9.9/terraform_1.9.9_SHA256SUMS`, 503)
@@ -104,7 +104,7 @@ describe("the makers' paths", () => {
     expect(await listed(other)).toEqual(['1.9.8'])
   })
 
-  test('are off until they are configured, which a reload can do', async () => {
+  test('program downloads are disabled until they are configured, and a reload can enable them', async () => {
     await using other = await startMirror({ origin })
     for (const path of [terraform.sums, SITES.terraform, KEY])
       expect((await other.ask(path)).json().error).toContain('can add "programs: {}"')
@@ -117,9 +117,9 @@ describe("the makers' paths", () => {
 describe('a forgery at the release site', () => {
   const other = () => createOriginKey()
   test.each<[string, string, string, (release: PublishedRelease, version: string) => unknown]>([
-    ['an archive', '2.0.1', 'CHECKSUM_MISMATCH', ({ archive }) => site.files.set(archive, Buffer.from('forged'))],
+    ['a forged archive', '2.0.1', 'CHECKSUM_MISMATCH', ({ archive }) => site.files.set(archive, Buffer.from('forged'))],
     [
-      'checksums',
+      'modified checksums',
       '2.0.2',
       'SIGNATURE_INVALID',
       ({ sums }) => site.files.set(sums, Buffer.from(`${site.files.get(sums)}\n`)),
@@ -140,7 +140,7 @@ describe('a forgery at the release site', () => {
           site.files.set(path, site.files.get(path.replaceAll(version, '1.8.0')) ?? 404)
       },
     ],
-  ])('is rejected: %s', async (_, version, code, forge) => {
+  ])('a program release with %s is rejected', async (_, version, code, forge) => {
     const release = await site.publish('tofu', version)
     await forge(release, version)
     const response = await mirror.ask(release.archive)
@@ -148,7 +148,7 @@ describe('a forgery at the release site', () => {
     expect(response.json().error).not.toContain('--accept')
   })
 
-  test('names the command that accepts it, if its publisher has signed the change', async () => {
+  test('if the vendor re-signs a changed release, the error shows the command that accepts the change', async () => {
     const { archive } = await site.publish('tofu', '2.1.0')
     await mirror.ask(archive.replace(PLATFORM, 'windows_amd64'))
     await site.publish('tofu', '2.1.0', { executable: Buffer.from('signed again') })
@@ -158,8 +158,8 @@ describe('a forgery at the release site', () => {
   })
 })
 
-describe('a program is not a provider', () => {
-  test('in the provider protocols, the client profile, the catalog and the console', async () => {
+describe('the separation of programs and providers', () => {
+  test('programs are hidden from the provider protocols, and listed separately in the profile and catalog', async () => {
     await mirror.ask(terraform.archive)
     const paths = [
       `/providers/${TERRAFORM}/index.json`,
@@ -179,7 +179,7 @@ describe('a program is not a provider', () => {
     expect((await visit(mirror, '/')).text).toContain(`${mirror.url}releases/releases.hashicorp.com`)
   })
 
-  test('in policies, which have rules of their own for programs', async () => {
+  test('programs have their own policy rules, and provider rules do not apply to them', async () => {
     const tokens = {
       a: tokenEntry('a', { policy: 'providers' }),
       b: tokenEntry('b', { policy: 'programs', inPath: true }),
@@ -205,7 +205,7 @@ describe('a program is not a provider', () => {
   })
 })
 
-test('a minimum age counts from the signature, and pre-releases can be hidden', async () => {
+test("a program's minimum age counts from its signature date, and pre-releases can be hidden", async () => {
   site.files.delete((await site.publish('terraform', '1.10.1')).signature)
   await using other = await start({ policy: { minimumAgeFor: { terraform: '7d' }, preReleases: false } })
   expect(await listed(other)).toEqual(['1.9.8', '1.5.7'])
@@ -214,8 +214,8 @@ test('a minimum age counts from the signature, and pre-releases can be hidden', 
   expect([response.status, response.json().error]).toEqual([404, expect.stringMatching(/too new.*available on/)])
 })
 
-describe('operators', () => {
-  test('warm, pin, verify and purge programs by their names', async () => {
+describe('operator commands for programs', () => {
+  test('warm, pin, verify and purge accept program names such as "terraform"', async () => {
     await using other = await start()
     expect(
       await operate(other, 'warm', 'terraform@~> 1.9.0', 'terragrunt', '--platform', 'all', '--pin', 'tools'),
@@ -260,7 +260,7 @@ describe('operators', () => {
     expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
   })
 
-  test('an export fills a sealed mirror, which judges it by its own keys', async () => {
+  test('a sealed mirror imports a program only if its own trusted keys verify the signature', async () => {
     await Promise.all([mirror.ask(terraform.archive), mirror.ask(terragrunt.archive)])
     const file = join(laptop.root, 'programs.tar')
     expect(await operate(mirror, 'export', file, 'terraform', '1.9.8')).toMatchObject({ code: 0 })
@@ -305,7 +305,7 @@ describe('operators', () => {
   })
 })
 
-test('doctor does not take a cached program for its sample provider', async () => {
+test('doctor does not pick a cached program as its sample provider', async () => {
   await using other = await start()
   expect((await other.ask(terraform.archive)).status).toBe(200)
   const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })

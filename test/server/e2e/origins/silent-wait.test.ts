@@ -7,13 +7,13 @@ import { startOrigin } from '../../../fixtures/origin/origin.ts'
 const REQUESTS = 'http.server.request.start'
 
 test.each([{}, { range: 'bytes=1-' }])(
-  'a client is not dropped for silence while its archive is fetched (%o)',
+  'the idle timeout does not disconnect a client while its archive is being fetched (%o)',
   async (headers) => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin })
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const path = mirror.archivePath('acme/widget', '1.0.0', 'linux_amd64')
-    // The limit is five minutes, so this looks at it whenever the origin gets a request, instead of waiting for it.
+    // The timeout is five minutes, so the test reads its value at each origin request instead of waiting for it.
     let waiting: IncomingMessage | undefined
     const limits = new Set<number | undefined>()
     const onRequest = (message: unknown): void => {

@@ -29,13 +29,13 @@ async function startWidgetOrigin(): Promise<TestOrigin> {
   return origin
 }
 
-/** What the log warns of, but for requests of clients. */
+/** The logged warnings, except those for client requests. */
 function warningsOf(mirror: TestMirror): string {
   return JSON.stringify(mirror.logLines.filter(({ level, msg }) => level === 'warn' && msg !== 'request'))
 }
 
-describe('a limit of the origin is not passed on as absence, nor broken', () => {
-  test('429 with Retry-After: what is cached is served, the rest is 503, and no request goes out before that time', async () => {
+describe("an origin's rate limit", () => {
+  test('until Retry-After has passed, cached items are served, others get 503, and the origin is not contacted', async () => {
     await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
     await warm(mirror)
     clock.advance(10 * MINUTE)
@@ -43,25 +43,25 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
     expect(limit.struck).toBe(1)
 
-    const askUnheld = async (): Promise<void> => {
-      for (const answer of [
+    const expectOnlyCachedServed = async (): Promise<void> => {
+      for (const response of [
         await mirror.index('acme/unheld'),
         await mirror.version('acme/widget', '7.7.7'),
         await mirror.archive('acme/widget', '1.1.0', 'linux_amd64'),
       ]) {
-        expect([answer.status, answer.json().code]).toEqual([503, 'UPSTREAM_RATE_LIMITED'])
-        expect(answer.json().error).toContain('upstream 429')
-        expect(answer.json().upstream_status).toBe(429)
-        expect(Number(answer.headers['retry-after'])).toBeGreaterThan(0)
-        expect(Number(answer.headers['retry-after'])).toBeLessThanOrEqual(3)
+        expect([response.status, response.json().code]).toEqual([503, 'UPSTREAM_RATE_LIMITED'])
+        expect(response.json().error).toContain('upstream 429')
+        expect(response.json().upstream_status).toBe(429)
+        expect(Number(response.headers['retry-after'])).toBeGreaterThan(0)
+        expect(Number(response.headers['retry-after'])).toBeLessThanOrEqual(3)
       }
       expect(await versionsIn(mirror)).toContain('1.0.0')
       expect((await mirror.version('acme/widget', '1.0.0')).status).toBe(200)
       expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
     }
-    await askUnheld()
+    await expectOnlyCachedServed()
     clock.advance(20_000)
-    await askUnheld()
+    await expectOnlyCachedServed()
     expect(limit.struck).toBe(1)
     expect(mirror.logText).toContain('upstream 429')
 
@@ -71,7 +71,7 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('429 for an archive, for longer than anybody waits: 503, and the archive is left alone until then', async () => {
+  test('a long Retry-After for an archive returns 503, and the archive is not requested again until then', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     const limit = origin.fault({ kind: 'archive' }, { status: 429, headers: { 'retry-after': '300' } })
     for (let round = 0; round < 3; round++) {
@@ -87,27 +87,34 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
 
   test.each([
     ['429 on service discovery', 'discovery', { status: 429, headers: { 'retry-after': '30' } }],
-    ['429 with a date', 'versions', { status: 429, headers: { 'retry-after': 'Fri, 31 Dec 2100 23:59:59 GMT' } }],
-    ['403 of an exhausted limit', 'versions', { status: 403, headers: { 'retry-after': '60' } }],
-  ] as [string, 'discovery' | 'versions', Behaviour][])('%s', async (_situation, kind, behaviour) => {
-    await using mirror = await startMirror({ origin, now: clock.now })
-    const limit = origin.fault({ kind }, behaviour)
-    for (let round = 0; round < 3; round++) {
-      const answer = await mirror.index('acme/widget')
-      expect([answer.status, answer.json().upstream_status]).toEqual([503, behaviour.status])
-      expect(Number(answer.headers['retry-after'])).toBeLessThanOrEqual(3)
-    }
-    expect(limit.struck).toBe(1)
-  })
+    [
+      '429 with a Retry-After date',
+      'versions',
+      { status: 429, headers: { 'retry-after': 'Fri, 31 Dec 2100 23:59:59 GMT' } },
+    ],
+    ['403 with Retry-After', 'versions', { status: 403, headers: { 'retry-after': '60' } }],
+  ] as [string, 'discovery' | 'versions', Behaviour][])(
+    'a %s returns 503 and pauses requests to the origin',
+    async (_situation, kind, behavior) => {
+      await using mirror = await startMirror({ origin, now: clock.now })
+      const limit = origin.fault({ kind }, behavior)
+      for (let round = 0; round < 3; round++) {
+        const response = await mirror.index('acme/widget')
+        expect([response.status, response.json().upstream_status]).toEqual([503, behavior.status])
+        expect(Number(response.headers['retry-after'])).toBeLessThanOrEqual(3)
+      }
+      expect(limit.struck).toBe(1)
+    },
+  )
 
-  test('429 without a hint: the list comes when the origin takes requests again', async () => {
+  test('a 429 without Retry-After is retried until the version list arrives', async () => {
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'versions', times: 2 }, { status: 429 })
     expect((await mirror.index('acme/widget')).status).toBe(200)
     expect(limit.struck).toBe(2)
   })
 
-  test('a limit of one host is not that of another', async () => {
+  test('a rate limit at one host does not affect another host', async () => {
     await origin.publish({ provider: 'other.example.test/acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     origin.fault({ host: HOST }, { status: 429, headers: { 'retry-after': '30' } })
@@ -115,21 +122,21 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect((await mirror.index('other.example.test/acme/widget')).status).toBe(200)
   })
 
-  test('200 parallel requests are all answered by one request to the origin, none is refused by us', async () => {
+  test('200 concurrent requests all succeed with a single request to the origin', async () => {
     await using mirror = await startMirror({ origin })
     origin.fault({ kind: 'versions' }, { delayMs: 200 })
-    const answers = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
-    expect(new Set(answers.map(({ status, body }) => `${status} ${body}`)).size).toBe(1)
-    expect(answers[0]?.status).toBe(200)
+    const responses = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
+    expect(new Set(responses.map(({ status, body }) => `${status} ${body}`)).size).toBe(1)
+    expect(responses[0]?.status).toBe(200)
     expect(origin.count('versions')).toBe(1)
     const warm = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
     expect(warm.filter(({ headers }) => headers['terramirror-cache'] !== 'hit')).toEqual([])
   })
 })
 
-// These tests wait for longer than the deadline of a client, so they wait together.
-describe.concurrent('a limit of the origin is waited for', () => {
-  test('429 for an archive: the client waits until the limit ends', async () => {
+// These tests each wait longer than a client's deadline, so they run concurrently.
+describe.concurrent('waiting out a rate limit', () => {
+  test('an archive request waits out a short rate limit and succeeds', async () => {
     await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'archive', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
@@ -137,9 +144,7 @@ describe.concurrent('a limit of the origin is waited for', () => {
     expect(limit.struck).toBe(1)
   })
 
-  test('429 for the document of an archive that the client was told of: the client waits for it too', async ({
-    expect,
-  }) => {
+  test("an archive request waits out a rate limit on the archive's download metadata", async ({ expect }) => {
     await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin })
     const hanging = origin.fault({ kind: 'download', platform: 'windows_amd64' }, { hang: true })
@@ -153,7 +158,7 @@ describe.concurrent('a limit of the origin is waited for', () => {
     expect(limit.struck).toBe(1)
   })
 
-  test('a job waits for the end of a limit that clients do not wait for', async ({ expect }) => {
+  test('a warm job waits out a rate limit that is too long for clients', async ({ expect }) => {
     await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'versions', times: 1 }, { status: 429, headers: { 'retry-after': '10' } })
@@ -164,35 +169,38 @@ describe.concurrent('a limit of the origin is waited for', () => {
   })
 })
 
-describe('a block is not an absence', () => {
+describe('an origin that blocks the mirror', () => {
   test.each([403, 451])(
-    'service discovery of a new host gives %i: 502 with the status, and a warning',
+    "a %i from a new host's service discovery returns 502 with that status, and logs a warning",
     async (status) => {
       await using mirror = await startMirror({ origin, config: INFO })
       origin.fault({ kind: 'discovery' }, { status })
-      const answer = await mirror.index('acme/widget')
-      expect([answer.status, answer.json().upstream_status]).toEqual([502, status])
+      const response = await mirror.index('acme/widget')
+      expect([response.status, response.json().upstream_status]).toEqual([502, status])
       await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
     },
   )
 
-  test.each([403, 404, 500])('it gives %i on a host that served before: served on, never 404', async (status) => {
-    await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
-    await warm(mirror)
-    clock.advance(2 * DAY)
-    origin.fault({ kind: 'discovery' }, { status })
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
-    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-    // The services are where they were, so that what is new is served too.
-    expect((await mirror.version('acme/widget', '1.1.0')).status).toBe(200)
-    await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
-    // Over a restart too.
-    await mirror.restart()
-    clock.advance(2 * DAY)
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
-  })
+  test.each([403, 404, 500])(
+    'the mirror keeps serving a known host whose service discovery starts to return %i',
+    async (status) => {
+      await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
+      await warm(mirror)
+      clock.advance(2 * DAY)
+      origin.fault({ kind: 'discovery' }, { status })
+      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+      // The cached service URLs still work, so uncached versions are served too.
+      expect((await mirror.version('acme/widget', '1.1.0')).status).toBe(200)
+      await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
+      // They also survive a restart.
+      await mirror.restart()
+      clock.advance(2 * DAY)
+      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+    },
+  )
 
-  test('the whole host becomes 404: what is cached is served, what is not is no absence', async () => {
+  test('cached providers are still served if the origin returns 404 for everything', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     clock.advance(2 * DAY)

@@ -21,41 +21,44 @@ beforeEach(async () => {
 })
 afterEach(() => origin[Symbol.asyncDispose]())
 
-describe('an origin that is down does not stop clients that need what is cached', () => {
-  const troubles: [string, Behaviour | 'stopped', number][] = [
+describe('an origin outage', () => {
+  const outages: [string, Behaviour | 'stopped', number][] = [
     ['refuses connections', 'stopped', 502],
-    ['answers 500', { status: 500 }, 502],
+    ['returns 500', { status: 500 }, 502],
     ['breaks connections', { drop: true }, 502],
-    ['is in maintenance with a page', { status: 503, contentType: 'text/html', body: '<h1>Soon</h1>' }, 502],
+    ['serves a maintenance page', { status: 503, contentType: 'text/html', body: '<h1>Soon</h1>' }, 502],
   ]
-  test.each(troubles)('it %s, for days and over a restart', async (_situation, trouble, unheld) => {
-    await using mirror = await startMirror({ origin, now: clock.now, config: { upstream: { retries: 1 } } })
-    await warm(mirror)
-    clock.advance(3 * DAY)
-    if (trouble === 'stopped') await origin.stop()
-    else origin.fault({}, trouble)
-    const expectServed = async (): Promise<void> => {
-      const index = await mirror.index('acme/widget')
-      expect(Object.keys(index.json().versions)).toContain('1.0.0')
-      expect(index.headers['terramirror-cache']).toBe('stale')
-      expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
-      expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-    }
-    await expectServed()
-    for (const answer of [
-      await mirror.version('acme/widget', '1.1.0'),
-      await mirror.archive('acme/widget', '1.1.0', 'linux_amd64'),
-      await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64'),
-      await mirror.index('acme/unheld'),
-    ]) {
-      expect(answer.status).toBe(unheld)
-      expect(answer.json().code).toMatch(/^UPSTREAM_/)
-    }
-    await mirror.restart()
-    await expectServed()
-  })
+  test.each(outages)(
+    'cached providers are served for days and across a restart while the origin %s',
+    async (_situation, outage, uncachedStatus) => {
+      await using mirror = await startMirror({ origin, now: clock.now, config: { upstream: { retries: 1 } } })
+      await warm(mirror)
+      clock.advance(3 * DAY)
+      if (outage === 'stopped') await origin.stop()
+      else origin.fault({}, outage)
+      const expectServed = async (): Promise<void> => {
+        const index = await mirror.index('acme/widget')
+        expect(Object.keys(index.json().versions)).toContain('1.0.0')
+        expect(index.headers['terramirror-cache']).toBe('stale')
+        expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
+        expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+      }
+      await expectServed()
+      for (const response of [
+        await mirror.version('acme/widget', '1.1.0'),
+        await mirror.archive('acme/widget', '1.1.0', 'linux_amd64'),
+        await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64'),
+        await mirror.index('acme/unheld'),
+      ]) {
+        expect(response.status).toBe(uncachedStatus)
+        expect(response.json().code).toMatch(/^UPSTREAM_/)
+      }
+      await mirror.restart()
+      await expectServed()
+    },
+  )
 
-  test('it comes back, and so does the whole list', async () => {
+  test('the version list is current again after the origin recovers', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     clock.advance(10 * MINUTE)
@@ -68,7 +71,7 @@ describe('an origin that is down does not stop clients that need what is cached'
     expect((await mirror.version('acme/widget', '1.2.0')).status).toBe(200)
   })
 
-  test('only the object store is down: lists and documents are current, unheld archives are 502', async () => {
+  test('if only the archive host is down, metadata stays current and uncached archives return 502', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     clock.advance(10 * MINUTE)
@@ -80,23 +83,23 @@ describe('an origin that is down does not stop clients that need what is cached'
   })
 })
 
-describe('a web page in the place of an answer', () => {
+describe('a web page instead of JSON from the origin', () => {
   test.each([
     ['versions', { contentType: 'text/html', body: '<!doctype html><title>Welcome</title>' }],
     ['versions', { contentType: 'text/html; charset=utf-8', body: '{ Welcome }' }],
     ['discovery', { contentType: 'text/html', body: '<html>Sign in</html>' }],
     ['discovery', { contentType: 'text/plain', body: '{"providers.v1":"/v1/providers/"}' }],
   ] as ['versions' | 'discovery', Behaviour][])(
-    'for the %s is 502, names URL and type, and is not remembered',
-    async (kind, behaviour) => {
+    'a non-JSON %s response returns 502, logs the URL and content type, and is not cached',
+    async (kind, behavior) => {
       await using mirror = await startMirror({ origin, config: INFO })
-      const page = origin.fault({ kind }, behaviour)
-      const answer = await mirror.index('acme/widget')
-      expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
-      const mediaType = behaviour.contentType?.split(';')[0] ?? ''
+      const page = origin.fault({ kind }, behavior)
+      const response = await mirror.index('acme/widget')
+      expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
+      const mediaType = behavior.contentType?.split(';')[0] ?? ''
       const url =
         kind === 'versions' ? `${HOST}/v1/providers/acme/widget/versions` : `${HOST}/.well-known/terraform.json`
-      expect(answer.json().upstream_url).toBe(`https://${url}`)
+      expect(response.json().upstream_url).toBe(`https://${url}`)
       const warning = mirror.logLines.find(({ level, msg }) => level === 'warn' && msg !== 'request')
       expect(JSON.stringify(warning)).toContain(url)
       expect(JSON.stringify(warning)).toContain(mediaType)
@@ -105,7 +108,7 @@ describe('a web page in the place of an answer', () => {
     },
   )
 
-  test('never takes the place of what is cached', async () => {
+  test('a web page from the origin never replaces cached metadata', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     clock.advance(10 * MINUTE)

@@ -17,11 +17,11 @@ async function warm(mirror: TestMirror, { archive }: { archive: boolean }): Prom
   if (archive) expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 }
 
-// Nearly all of the time is spent waiting, so the tests wait together.
-describe.concurrent('while an origin hangs, what is cached is served stale and at once', () => {
+// These tests mostly wait, so they run concurrently.
+describe.concurrent('stale responses while an origin hangs', () => {
   // A mirror that waited until the client's deadline would get the late response, and would not serve a stale one.
   test.each([{ hang: true }, { delayMs: 4_000 }] as const)(
-    'documents without a cached archive, with %o',
+    'expired metadata without a cached archive is served stale if the origin has the fault %o',
     async (fault) => {
       const clock = new TestClock()
       await using origin = await startWidgetOrigin()
@@ -39,7 +39,7 @@ describe.concurrent('while an origin hangs, what is cached is served stale and a
     },
   )
 
-  test('everything about a cached archive; once the origin is known to be away, the document is marked too', async ({
+  test('a cached archive is still a hit, and its VERSION.json is marked stale once the refresh has failed', async ({
     expect,
   }) => {
     const clock = new TestClock()
@@ -53,28 +53,28 @@ describe.concurrent('while an origin hangs, what is cached is served stale and a
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect([archive.status, archive.headers['terramirror-cache']]).toEqual([200, 'hit'])
     expect((await mirror.version('acme/widget', '1.0.0')).status).toBe(200)
-    // Until the check in the background has failed; asking does not begin a second one.
+    // Waits until the background check has failed. Further requests do not start a second check.
     await expect
       .poll(async () => (await mirror.version('acme/widget', '1.0.0')).headers['terramirror-cache'])
       .toBe('stale')
-    // The mark stays when the time has passed in which the origin is left alone.
+    // The response is still marked stale after the backoff period.
     clock.advance(MINUTE)
     expect((await mirror.version('acme/widget', '1.0.0')).headers['terramirror-cache']).toBe('stale')
   })
 
-  test('many clients at once, with one request to the origin', async () => {
+  test('concurrent clients all get the stale version list, with one request to the origin', async () => {
     const clock = new TestClock()
     await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror, { archive: false })
     clock.advance(10 * MINUTE)
     const hanging = origin.fault({}, { hang: true })
-    const answers = await Promise.all(Array.from({ length: 30 }, () => mirror.index('acme/widget')))
-    for (const answer of answers) expect(answer.headers['terramirror-cache']).toBe('stale')
+    const responses = await Promise.all(Array.from({ length: 30 }, () => mirror.index('acme/widget')))
+    for (const response of responses) expect(response.headers['terramirror-cache']).toBe('stale')
     expect(hanging.struck).toBe(1)
   })
 
-  test('a refresh that outlives its answer is not lost', async ({ expect }) => {
+  test('a refresh that finishes after the stale response was sent still updates the cache', async ({ expect }) => {
     const clock = new TestClock()
     await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin, now: clock.now })
@@ -82,11 +82,11 @@ describe.concurrent('while an origin hangs, what is cached is served stale and a
     expect((await mirror.index('acme/late')).status).toBe(200)
     await origin.publish({ provider: 'acme/late', version: '1.1.0' })
     clock.advance(10 * MINUTE)
-    const answered = Promise.withResolvers<void>()
-    const slow = origin.fault({ kind: 'versions' }, { until: answered.promise })
+    const responded = Promise.withResolvers<void>()
+    const slow = origin.fault({ kind: 'versions' }, { until: responded.promise })
     const stale = await mirror.index('acme/late')
     expect([stale.headers['terramirror-cache'], stale.json()]).toEqual(['stale', { versions: { '1.0.0': {} } }])
-    answered.resolve()
+    responded.resolve()
     await origin.until(() => origin.inFlight === 0)
     await expect.poll(async () => (await mirror.index('acme/late')).headers['terramirror-cache']).toBe('hit')
     expect((await mirror.index('acme/late')).json()).toEqual({ versions: { '1.0.0': {}, '1.1.0': {} } })
@@ -94,8 +94,8 @@ describe.concurrent('while an origin hangs, what is cached is served stale and a
   })
 })
 
-// Not beside other tests, which would use up the grace.
-test('a slow origin that answers within the grace is waited for', async () => {
+// Not concurrent, because other tests would use up the grace period.
+test('the mirror waits for a slow origin that responds within the grace period', async () => {
   const clock = new TestClock()
   await using origin = await startWidgetOrigin()
   await using mirror = await startMirror({ origin, now: clock.now })

@@ -9,46 +9,49 @@ const PLATFORMS = [
 ]
 
 /** The client's deadline ended the wait, not the much longer limit of the request to the origin. */
-function expectDeadline(answer: Answer, origin: TestOrigin): void {
-  expect(answer.status).toBe(504)
-  expect(answer.json()).toMatchObject({ code: 'UPSTREAM_TIMEOUT', request_id: expect.any(String) })
+function expectDeadline(response: Answer, origin: TestOrigin): void {
+  expect(response.status).toBe(504)
+  expect(response.json()).toMatchObject({ code: 'UPSTREAM_TIMEOUT', request_id: expect.any(String) })
   expect(origin.inFlight).toBeGreaterThan(0)
 }
 
-// Nearly all of the time is spent waiting, so the tests wait together.
-describe.concurrent('with nothing cached, an origin that hangs is 504 before a client gives up', () => {
-  test.each(['discovery', 'versions', 'download', 'sums', 'signature'] as const)('the %s hangs', async (kind) => {
-    const provider = `acme/hanging-${kind}`
-    await using origin = await startOrigin()
-    await origin.publish({ provider, version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind }, { hang: true })
-    const answer = await mirror.version(provider, '1.0.0')
-    expectDeadline(answer, origin)
-  })
+// These tests mostly wait, so they run concurrently.
+describe.concurrent('the response deadline with an empty cache', () => {
+  test.each(['discovery', 'versions', 'download', 'sums', 'signature'] as const)(
+    "VERSION.json returns 504 if the origin's %s request hangs",
+    async (kind) => {
+      const provider = `acme/hanging-${kind}`
+      await using origin = await startOrigin()
+      await origin.publish({ provider, version: '1.0.0' })
+      await using mirror = await startMirror({ origin })
+      origin.fault({ kind }, { hang: true })
+      const response = await mirror.version(provider, '1.0.0')
+      expectDeadline(response, origin)
+    },
+  )
 
-  test('an origin that sends its answer byte by byte hangs as well', async () => {
+  test('an origin that trickles its response causes a 504 at the deadline', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     origin.fault({ kind: 'versions' }, { trickle: 10 })
-    const answer = await mirror.index('acme/widget')
-    expectDeadline(answer, origin)
+    const response = await mirror.index('acme/widget')
+    expectDeadline(response, origin)
   })
 
-  test('the sum of many slow steps stays under the same limit', async () => {
+  test('one deadline covers the total time of several slow origin requests', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/steps', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     origin.fault({ provider: 'acme/steps' }, { delayMs: 3_500 })
     origin.fault({ kind: 'discovery' }, { delayMs: 3_500 })
-    const answer = await mirror.version('acme/steps', '1.0.0')
-    expect(answer.status).toBe(504)
+    const response = await mirror.version('acme/steps', '1.0.0')
+    expect(response.status).toBe(504)
   })
 })
 
 describe.concurrent('a version with many platforms', () => {
-  test('is answered from one document and its sums; those that cannot be derived come a few at a time, and no archive does', async ({
+  test('VERSION.json lists all platforms early, and the rest of their metadata is fetched a few at a time', async ({
     expect,
   }) => {
     await using origin = await startOrigin()
@@ -58,15 +61,15 @@ describe.concurrent('a version with many platforms', () => {
     await mirror.index('acme/broad')
     origin.fault({ kind: ['download', 'sums', 'signature'] }, { delayMs: 1_000 })
     origin.fault({ kind: 'archive' }, { hang: true })
-    const answer = await mirror.version('acme/broad', '1.0.0')
-    expect(Object.keys(answer.json().archives)).toHaveLength(14)
+    const response = await mirror.version('acme/broad', '1.0.0')
+    expect(Object.keys(response.json().archives)).toHaveLength(14)
     expect(origin.count('download')).toBeLessThan(14)
     await expect.poll(() => origin.count('download')).toBeGreaterThanOrEqual(14)
     expect(origin.maxInFlight).toBeLessThan(PLATFORMS.length)
     expect(origin.count('archive')).toBe(0)
   })
 
-  test('one that hangs is listed by its one line in the verified sums, and checked when its archive is asked for', async () => {
+  test('a platform whose metadata hangs is listed from SHA256SUMS, and its archive waits for that metadata', async () => {
     await using origin = await startOrigin()
     const document = (each: Record<string, unknown>) => ({ ...each, download_url: `${each.download_url}?sig=1` })
     const release = await origin.publish({
@@ -77,8 +80,8 @@ describe.concurrent('a version with many platforms', () => {
     })
     await using mirror = await startMirror({ origin })
     const hanging = origin.fault({ kind: 'download', platform: 'windows_386' }, { hang: true })
-    const answer = await mirror.version('acme/one-hangs', '1.0.0')
-    const { archives } = answer.json()
+    const response = await mirror.version('acme/one-hangs', '1.0.0')
+    const { archives } = response.json()
     expect(Object.keys(archives)).toHaveLength(14)
     const { sha256 } = release.package('windows_386')
     expect(archives.windows_386.hashes).toEqual([`zh:${sha256}`])
@@ -90,7 +93,7 @@ describe.concurrent('a version with many platforms', () => {
     expect(archive.body.equals(await release.package('windows_386').bytes())).toBe(true)
   })
 
-  test('one that hangs and turns out to be another file is refused when its archive is asked for', async ({
+  test('a platform listed from SHA256SUMS is rejected on download if its late metadata has another digest', async ({
     expect,
   }) => {
     const document = (each: Record<string, unknown>, platform: string) =>
@@ -113,30 +116,33 @@ describe.concurrent('a version with many platforms', () => {
     ['no line', (text) => text.replace(/^.*_windows_386\.zip\n/m, '')],
     ['two lines', (text) => `${text}${'c'.repeat(64)}  extra_windows_386.zip\n`],
   ]
-  test.each(ambiguous)('one that hangs and has %s in the sums: the document is 504', async (what, sums) => {
-    const provider = `acme/${what.replace(' ', '-')}`
-    await using origin = await startOrigin()
-    await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64', 'windows_386'], sums })
-    await using mirror = await startMirror({ origin })
-    const hanging = origin.fault({ kind: 'download', platform: 'windows_386' }, { hang: true })
-    const answer = await mirror.version(provider, '1.0.0')
-    expect([answer.status, answer.json().code]).toEqual([504, 'UPSTREAM_TIMEOUT'])
-    // What did answer is served none the less.
-    expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
-    hanging.clear()
-    expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
-  })
+  test.each(ambiguous)(
+    "VERSION.json returns 504 if a platform's metadata hangs and it has %s in SHA256SUMS",
+    async (what, sums) => {
+      const provider = `acme/${what.replace(' ', '-')}`
+      await using origin = await startOrigin()
+      await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64', 'windows_386'], sums })
+      await using mirror = await startMirror({ origin })
+      const hanging = origin.fault({ kind: 'download', platform: 'windows_386' }, { hang: true })
+      const response = await mirror.version(provider, '1.0.0')
+      expect([response.status, response.json().code]).toEqual([504, 'UPSTREAM_TIMEOUT'])
+      // The platform whose metadata did arrive is still served.
+      expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
+      hanging.clear()
+      expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
+    },
+  )
 })
 
-test('an origin that takes longer than clients wait is asked once, and the next question finds the answer', async () => {
+test("an origin request that outlasts the client's deadline is sent once, and a retry gets its result", async () => {
   await using origin = await startOrigin()
   await origin.publish({ provider: 'acme/slow', version: '1.0.0' })
   await using mirror = await startMirror({ origin })
   const slow = origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { delayMs: 8_500 })
-  const ask = [() => mirror.index('acme/slow'), () => mirror.version('acme/slow', '1.0.0')]
-  for (const question of ask) {
-    expect((await question()).status).toBe(504)
-    await expect.poll(async () => (await question()).status).toBe(200)
+  const requests = [() => mirror.index('acme/slow'), () => mirror.version('acme/slow', '1.0.0')]
+  for (const request of requests) {
+    expect((await request()).status).toBe(504)
+    await expect.poll(async () => (await request()).status).toBe(200)
   }
   expect(slow.struck).toBe(origin.count('versions') + origin.count('download') + 2)
   expect([origin.count('versions'), origin.count('download')]).toEqual([1, 4])

@@ -17,24 +17,29 @@ beforeEach(async () => {
 })
 afterEach(() => origin[Symbol.asyncDispose]())
 
-describe('a version that the origin lists but cannot give', () => {
-  test.each([404, 403, 410])('its checksums are %i: 502 that names them; cached earlier: served on', async (status) => {
-    await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror)
-    clock.advance(10 * MINUTE)
-    origin.fault({ kind: ['sums', 'signature', 'archive'] }, { status })
-    const unheld = await mirror.version('acme/widget', '1.1.0')
-    expect(unheld.status).toBe(502)
-    expect(unheld.json().error).toContain(`checksums ${status}`)
-    expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).json().error).toContain(`checksums ${status}`)
-    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
-    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
-  })
+describe('a version that the origin lists but cannot deliver', () => {
+  test.each([404, 403, 410])(
+    'if the checksums return %i, an uncached version gets 502 and a cached version is still served',
+    async (status) => {
+      await using mirror = await startMirror({ origin, now: clock.now })
+      await warm(mirror)
+      clock.advance(10 * MINUTE)
+      origin.fault({ kind: ['sums', 'signature', 'archive'] }, { status })
+      const uncached = await mirror.version('acme/widget', '1.1.0')
+      expect(uncached.status).toBe(502)
+      expect(uncached.json().error).toContain(`checksums ${status}`)
+      expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).json().error).toContain(
+        `checksums ${status}`,
+      )
+      expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
+      expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+      expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+    },
+  )
 })
 
-describe('a version that was withdrawn while lock files name it', () => {
-  test('is listed and served on if it is cached, and is gone if it is not', async () => {
+describe('a version that the origin has withdrawn', () => {
+  test('a withdrawn version stays listed and served only if its archive is cached', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     await mirror.version('acme/widget', '1.1.0')
@@ -50,7 +55,7 @@ describe('a version that was withdrawn while lock files name it', () => {
     expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(404)
   })
 
-  test('the whole provider is gone: what is cached stays, marked', async () => {
+  test('the cached versions of a withdrawn provider are still served, with a stale version list', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror)
     origin.withdraw('acme/widget')

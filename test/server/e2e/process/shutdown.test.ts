@@ -33,19 +33,18 @@ function archivePath(mirror: SpawnedMirror): string {
   return mirror.archivePath(PROVIDER, '1.0.0', PLATFORM)
 }
 
-/** On a reserved port, so that no other test answers there once the mirror has stopped listening. */
-async function spawnOwn(): Promise<SpawnedMirror> {
+/** Uses a reserved port, so that no other test listens there after the mirror has stopped. */
+async function spawnOnReservedPort(): Promise<SpawnedMirror> {
   return await spawnMirror({ origin, config: { listen: { port: await freePort() }, admin: { listen: { port: 0 } } } })
 }
 
-/** Waits until the mirror takes no new connection any more. */
-async function untilRefusing(mirror: SpawnedMirror): Promise<void> {
-  const ask = () =>
+async function untilConnectionRefused(mirror: SpawnedMirror): Promise<void> {
+  const probe = () =>
     mirror.ask('/readyz').then(
       () => 'answered',
       (error: NodeJS.ErrnoException) => error.code,
     )
-  await expect.poll(ask).toBe('ECONNREFUSED')
+  await expect.poll(probe).toBe('ECONNREFUSED')
 }
 
 async function assertReleased(mirror: SpawnedMirror): Promise<void> {
@@ -55,9 +54,9 @@ async function assertReleased(mirror: SpawnedMirror): Promise<void> {
   expect(mirror.logLines.filter(({ level }) => level === 'error' || level === 'fatal')).toEqual([])
 }
 
-describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('%s', (name) => {
-  test('lets a running download end with all its bytes, takes no new connection, and exits with 0 right after', async () => {
-    await using mirror = await spawnOwn()
+describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('graceful shutdown on %s', (name) => {
+  test('the mirror finishes running downloads, refuses new connections, and then exits with 0', async () => {
+    await using mirror = await spawnOnReservedPort()
     await mirror.ask(archivePath(mirror))
     using agent = new DisposableAgent({ keepAlive: true })
     const downloads = [
@@ -69,7 +68,7 @@ describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('%s', (name) => {
       download.pause()
     }
     const ended = mirror.stopWith(name)
-    await untilRefusing(mirror)
+    await untilConnectionRefused(mirror)
     for (const download of downloads) download.resume()
     for (const { end } of downloads) {
       expect(await end).toEqual({ bytes: archive.body.size, sha256: archive.sha256, complete: true })
@@ -78,8 +77,8 @@ describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('%s', (name) => {
     await assertReleased(mirror)
   })
 
-  test('exits promptly with connections that are idle, silent, or never shook hands', async () => {
-    await using mirror = await spawnOwn()
+  test('the mirror exits promptly despite connections that are idle, unused or without a TLS handshake', async () => {
+    await using mirror = await spawnOnReservedPort()
     const port = Number(new URL(mirror.url).port)
     using agent = new DisposableAgent({ keepAlive: true })
     await (await openDownload(mirror, '/healthz', { agent })).end
@@ -107,28 +106,28 @@ function destroyAll(sockets: readonly Socket[]): Disposable {
   }
 }
 
-test('a client that waits for a cold archive when the process is told to stop gets all its bytes', async () => {
+test('a client that is waiting for an uncached archive during shutdown gets the whole archive', async () => {
   const release = await origin.publish({
     provider: PROVIDER,
     version: '2.0.0',
     platforms: [PLATFORM],
     archiveBytes: 900_000,
   })
-  await using mirror = await spawnOwn()
+  await using mirror = await spawnOnReservedPort()
   origin.fault({ kind: 'archive' }, { trickle: 600_000 })
   const waiting = mirror.archive(PROVIDER, '2.0.0', PLATFORM)
   await origin.until(() => origin.count('archive') === 1)
   const ended = mirror.stopWith('SIGTERM')
-  await untilRefusing(mirror)
-  const answer = await waiting
-  expect(sha256(answer.body)).toBe(release.package(PLATFORM).sha256)
+  await untilConnectionRefused(mirror)
+  const response = await waiting
+  expect(sha256(response.body)).toBe(release.package(PLATFORM).sha256)
   expect(await ended).toBe(0)
   await assertReleased(mirror)
 })
 
-test('a fetch for which nobody waits is given up: the process exits promptly, and nothing unfinished stays', async () => {
+test('shutdown abandons a download that no client is waiting for, and leaves no temporary files', async () => {
   await origin.publish({ provider: PROVIDER, version: '3.0.0', platforms: [PLATFORM], archiveBytes: 900_000 })
-  await using mirror = await spawnOwn()
+  await using mirror = await spawnOnReservedPort()
   origin.fault({ kind: 'archive' }, { trickle: 20_000 })
   const head = await mirror.archive(PROVIDER, '3.0.0', PLATFORM, { method: 'HEAD' })
   expect(head.status).toBe(200)
@@ -140,14 +139,14 @@ test('a fetch for which nobody waits is given up: the process exits promptly, an
 test.each<[NodeJS.Signals, NodeJS.Signals]>([
   ['SIGTERM', 'SIGTERM'],
   ['SIGTERM', 'SIGINT'],
-])('a second signal (%s, then %s) ends the process at once, even while clients are served', async (first, second) => {
-  await using mirror = await spawnOwn()
+])('a second signal (%s, then %s) ends the process immediately, even during downloads', async (first, second) => {
+  await using mirror = await spawnOnReservedPort()
   await mirror.ask(archivePath(mirror))
   const download = await openDownload(mirror, archivePath(mirror))
   await download.until(1)
   download.pause()
   mirror.child.kill(first)
-  await untilRefusing(mirror)
+  await untilConnectionRefused(mirror)
   // Any sooner, the same signal counts as a copy of the first.
   await sleep(600)
   await mirror.stopWith(second)
@@ -156,42 +155,42 @@ test.each<[NodeJS.Signals, NodeJS.Signals]>([
 })
 
 test.each<NodeJS.Signals>(['SIGINT', 'SIGTERM'])(
-  'one %s that npm forwards again lets running downloads finish',
+  'a %s that npm forwards a second time still lets running downloads finish',
   async (name) => {
-    await using mirror = await spawnOwn()
+    await using mirror = await spawnOnReservedPort()
     await mirror.ask(archivePath(mirror))
     const download = await openDownload(mirror, archivePath(mirror))
     await download.until(1)
     download.pause()
     mirror.child.kill(name)
     const ended = mirror.stopWith(name)
-    await untilRefusing(mirror)
+    await untilConnectionRefused(mirror)
     download.resume()
     expect((await download.end).complete).toBe(true)
     expect(await ended).toBe(0)
   },
 )
 
-test('a stopped mirror starts again over its folder and serves what it has cached', async () => {
-  await using mirror = await spawnOwn()
+test('a restarted mirror serves its cached archives', async () => {
+  await using mirror = await spawnOnReservedPort()
   await mirror.ask(archivePath(mirror))
   await mirror.restart()
   await origin.stop()
-  const answer = await mirror.ask(archivePath(mirror))
+  const response = await mirror.ask(archivePath(mirror))
   await origin.start()
-  expect(sha256(answer.body)).toBe(archive.sha256)
+  expect(sha256(response.body)).toBe(archive.sha256)
 })
 
-describe('a mirror goes on', () => {
-  test('when the program that reads its log ends, and so does a running download', async () => {
-    await using mirror = await spawnOwn()
+describe('events that must not stop the mirror', () => {
+  test('the mirror and a running download continue after the reader of the log exits', async () => {
+    await using mirror = await spawnOnReservedPort()
     await mirror.ask(archivePath(mirror))
     const download = await openDownload(mirror, archivePath(mirror))
     await download.until(1)
     download.pause()
     mirror.child.stdout?.destroy()
     mirror.child.stderr?.destroy()
-    // Each is a line of the log that nobody takes.
+    // Each request writes a log line to the closed pipe.
     for (let count = 0; count < 3; count++) expect((await mirror.ask('/healthz')).status).toBe(200)
     expect((await mirror.index(PROVIDER)).status).toBe(200)
     download.resume()
@@ -199,8 +198,8 @@ describe('a mirror goes on', () => {
     expect(await mirror.stopWith('SIGTERM')).toBe(0)
   })
 
-  test('after SIGHUP, which reloads the configuration', async () => {
-    await using mirror = await spawnOwn()
+  test('SIGHUP reloads the configuration and does not stop the mirror', async () => {
+    await using mirror = await spawnOnReservedPort()
     mirror.child.kill('SIGHUP')
     await expect.poll(() => mirror.logText).toContain('reloaded the configuration')
     expect((await mirror.ask('/healthz')).status).toBe(200)

@@ -12,20 +12,20 @@ import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { prefers, runsAsRoot } from '../../../prerequisites.ts'
 import { MAIN } from '../../../programs.ts'
 
-/** Of the system, most often older than what the mirror needs. */
+/** Usually older than the version that the mirror needs. */
 const SYSTEM_NODE = '/usr/bin/node'
 
-let folder: string
+let directory: string
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-start-'))
+  directory = await mkdtemp(join(tmpdir(), 'test-start-'))
   // Another user must be able to read the configuration.
-  await chmod(folder, 0o755)
+  await chmod(directory, 0o755)
 })
 
 beforeEach(() => writeConfig({}))
 
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
 interface Run {
   readonly code: number | null
@@ -33,13 +33,13 @@ interface Run {
   readonly stderr: string
 }
 
-/** Runs the command line to its end. */
+/** Runs the command and waits for it to exit. */
 async function run(
   args: readonly string[],
   { uid, node = process.execPath, program = MAIN }: { uid?: number; node?: string; program?: string } = {},
 ): Promise<Run> {
   const child = spawn(node, [program, ...args], {
-    cwd: folder,
+    cwd: directory,
     stdio: ['ignore', 'pipe', 'pipe'],
     env: PROCESS_ENV,
     timeout: 30_000,
@@ -50,24 +50,24 @@ async function run(
 }
 
 async function writeConfig(config: Record<string, unknown>): Promise<string> {
-  const file = join(folder, 'config.yaml')
+  const file = join(directory, 'config.yaml')
   await writeFile(file, stringify({ listen: { port: 0 }, dataDir: './data', ...config }))
   return file
 }
 
 function serve(options?: { uid?: number }): Promise<Run> {
-  return run(['serve', '--config', join(folder, 'config.yaml')], options)
+  return run(['serve', '--config', join(directory, 'config.yaml')], options)
 }
 
-/** A failure is one line for people on stderr, nothing on stdout, and exit code 1. */
-function assertOneLine({ code, stdout, stderr }: Run, ...words: (string | RegExp)[]): void {
+/** A failure is one human-readable line on stderr, nothing on stdout, and exit code 1. */
+function assertOneLine({ code, stdout, stderr }: Run, ...expected: (string | RegExp)[]): void {
   expect(stderr).toMatch(/^terramirror: [^\n]+\n$/)
-  for (const word of words) expect(stderr).toMatch(word)
+  for (const part of expected) expect(stderr).toMatch(part)
   expect(stdout).toBe('')
   expect(code).toBe(1)
 }
 
-test('a second mirror on one data folder is refused with the process id of the first, which goes on', async () => {
+test("a second mirror on the same data directory fails with the first one's PID, and the first keeps running", async () => {
   await using origin = await startOrigin()
   await using first = await spawnMirror({ origin })
   const second = await run(['serve', '--config', join(first.folder, 'config.yaml')])
@@ -79,58 +79,67 @@ test('a second mirror on one data folder is refused with the process id of the f
   expect((await first.ask('/readyz')).status).toBe(200)
 })
 
-test('a second mirror on one state folder outside of the data folders is refused too', async () => {
+test('a second mirror that shares only the state directory also fails to start', async () => {
   await using origin = await startOrigin()
-  const stateDir = join(folder, 'shared-state')
+  const stateDir = join(directory, 'shared-state')
   await using first = await spawnMirror({ origin, config: { stateDir } })
-  await writeConfig({ dataDir: join(folder, 'another'), stateDir })
+  await writeConfig({ dataDir: join(directory, 'another'), stateDir })
   const second = await serve()
   const lines = second.stderr.split('\n').filter((line) => !line.startsWith('{'))
   assertOneLine({ ...second, stderr: lines.join('\n') }, `process ${first.child.pid} on `, join(stateDir, 'lock'))
   expect(first.child.exitCode).toBeNull()
 })
 
-describe('a data folder that cannot be written ends the start in one line', () => {
-  test('below a regular file: it names the path and the user', async () => {
-    await writeFile(join(folder, 'a-file'), 'in the way')
+describe('data directory permissions', () => {
+  test('startup fails with the path and UID if the data directory is below a regular file', async () => {
+    await writeFile(join(directory, 'a-file'), 'in the way')
     await writeConfig({ dataDir: './a-file/data' })
-    assertOneLine(await serve(), join(folder, 'a-file', 'data'), `uid ${process.getuid?.()}`)
+    assertOneLine(await serve(), join(directory, 'a-file', 'data'), `uid ${process.getuid?.()}`)
   })
 
-  test.runIf(runsAsRoot())('of another user: it names path, user, mode and owner', async () => {
-    const dataDir = join(folder, 'of-root')
-    await mkdir(dataDir)
-    await chmod(dataDir, 0o755)
-    await writeConfig({ dataDir })
-    assertOneLine(await serve({ uid: 65_534 }), dataDir, 'uid 65534', 'mode 0755', 'owner 0:0')
-  })
+  test.runIf(runsAsRoot())(
+    'startup fails with the path, UID, mode and owner if another user owns the data directory',
+    async () => {
+      const dataDir = join(directory, 'of-root')
+      await mkdir(dataDir)
+      await chmod(dataDir, 0o755)
+      await writeConfig({ dataDir })
+      assertOneLine(await serve({ uid: 65_534 }), dataDir, 'uid 65534', 'mode 0755', 'owner 0:0')
+    },
+  )
 
-  test.runIf(runsAsRoot())('that another user cannot even make: it names path and user', async () => {
-    const dataDir = join(folder, 'of-root', 'below')
-    await writeConfig({ dataDir })
-    assertOneLine(await serve({ uid: 65_532 }), dataDir, 'uid 65532')
-  })
+  test.runIf(runsAsRoot())(
+    'startup fails with the path and UID if the user may not create the data directory',
+    async () => {
+      const dataDir = join(directory, 'of-root', 'below')
+      await writeConfig({ dataDir })
+      assertOneLine(await serve({ uid: 65_532 }), dataDir, 'uid 65532')
+    },
+  )
 
-  test.runIf(runsAsRoot())('a folder of another owner with group write is enough', async () => {
-    const dataDir = join(folder, 'shared')
-    await mkdir(dataDir)
-    execFileSync('chown', ['1234:65532', dataDir])
-    await chmod(dataDir, 0o770)
-    await writeConfig({ dataDir, listen: { port: 0, tls: 'auto' } })
-    const child = spawn(process.execPath, [MAIN, 'serve', '--config', join(folder, 'config.yaml')], {
-      cwd: folder,
-      stdio: ['ignore', 'pipe', 'pipe'],
-      env: PROCESS_ENV,
-      uid: 65_532,
-      gid: 65_532,
-    })
-    const stderr = text(child.stderr)
-    const ended = once(child, 'exit')
-    const [notice] = await Promise.race([once(child.stdout, 'data'), ended.then(async () => [await stderr])])
-    expect(String(notice)).toMatch(/^Terramirror serves /)
-    child.kill('SIGTERM')
-    expect((await ended)[0]).toBe(0)
-  })
+  test.runIf(runsAsRoot())(
+    'the mirror starts with a group-writable data directory that another user owns',
+    async () => {
+      const dataDir = join(directory, 'shared')
+      await mkdir(dataDir)
+      execFileSync('chown', ['1234:65532', dataDir])
+      await chmod(dataDir, 0o770)
+      await writeConfig({ dataDir, listen: { port: 0, tls: 'auto' } })
+      const child = spawn(process.execPath, [MAIN, 'serve', '--config', join(directory, 'config.yaml')], {
+        cwd: directory,
+        stdio: ['ignore', 'pipe', 'pipe'],
+        env: PROCESS_ENV,
+        uid: 65_532,
+        gid: 65_532,
+      })
+      const stderr = text(child.stderr)
+      const ended = once(child, 'exit')
+      const [notice] = await Promise.race([once(child.stdout, 'data'), ended.then(async () => [await stderr])])
+      expect(String(notice)).toMatch(/^Terramirror serves /)
+      child.kill('SIGTERM')
+      expect((await ended)[0]).toBe(0)
+    },
+  )
 
   const mount = (path: string): boolean => {
     try {
@@ -141,7 +150,7 @@ describe('a data folder that cannot be written ends the start in one line', () =
     }
   }
 
-  test('on a read-only volume: it names path, user and mode', async ({ skip }) => {
+  test('startup fails with the path, UID and mode if the data directory is on a read-only volume', async ({ skip }) => {
     await using volume = await mkdtempDisposable(join(tmpdir(), 'test-read-only-'))
     if (!mount(volume.path)) return skip()
     try {
@@ -153,42 +162,38 @@ describe('a data folder that cannot be written ends the start in one line', () =
   })
 })
 
-describe('a wrong configuration ends the start in one line that says what is wrong', () => {
+describe('an invalid configuration', () => {
   const wrong: [string, Record<string, unknown>, RegExp][] = [
     ['an unknown key', { datDir: './data' }, /datDir.*dataDir/],
-    ['an unknown key inside', { upstream: { retrys: 3 } }, /upstream\.retrys.*retries/],
-    ['a value of another kind', { listen: { port: 'many' } }, /listen\.port/],
-    ['a host that is none', { origins: { 'not a host': {} } }, /not a host/],
+    ['an unknown nested key', { upstream: { retrys: 3 } }, /upstream\.retrys.*retries/],
+    ['a value of the wrong type', { listen: { port: 'many' } }, /listen\.port/],
+    ['an invalid host name', { origins: { 'not a host': {} } }, /not a host/],
     ['a variable that is not set', { upstream: { proxy: `${'$'}{env:NOT_SET_ANYWHERE}` } }, /NOT_SET_ANYWHERE/],
-    [
-      'a certificate that is not there',
-      { listen: { tls: { certFile: './no.crt', keyFile: './no.key' } } },
-      /no\.(crt|key)/,
-    ],
+    ['a missing certificate file', { listen: { tls: { certFile: './no.crt', keyFile: './no.key' } } }, /no\.(crt|key)/],
     ['missing publisher keys', { origins: { 'a.example': { filesystem: '.', keys: 'none.asc' } } }, /none\.asc/],
     ['a default origin that is not served', { defaultOrigin: 'elsewhere.example' }, /defaultOrigin.*origins/],
   ]
 
-  test.each(wrong)('%s', async (_, config, words) => {
+  test.each(wrong)('startup fails with a one-line error for %s', async (_, config, expected) => {
     await writeConfig(config)
-    assertOneLine(await serve(), words)
+    assertOneLine(await serve(), expected)
   })
 
-  test('a file that is not YAML', async () => {
-    await writeFile(join(folder, 'config.yaml'), 'listen: { port: [\n')
+  test('startup fails with a one-line error if the configuration file is not valid YAML', async () => {
+    await writeFile(join(directory, 'config.yaml'), 'listen: { port: [\n')
     assertOneLine(await serve(), /config\.yaml/)
   })
 
-  test('a file that is not there', async () => {
+  test('startup fails with a one-line error if the configuration file is missing', async () => {
     assertOneLine(await run(['serve', '--config', './absent.yaml']), /absent\.yaml/)
   })
 
-  test('a --set that is no key=value, or names no key', async () => {
+  test('startup fails with a one-line error for a --set that is malformed or has an unknown key', async () => {
     assertOneLine(await run(['serve', '--set', 'nonsense']), /--set.*KEY=VALUE/)
     assertOneLine(await run(['serve', '--set', 'listen.prot=1']), /listen\.prot.*port/)
   })
 
-  test('a port that is taken', async () => {
+  test('startup fails with a one-line error if the port is in use, and leaves no lock file', async () => {
     const server = createServer().listen(0, '127.0.0.1')
     await once(server, 'listening')
     const address = server.address()
@@ -203,11 +208,11 @@ describe('a wrong configuration ends the start in one line that says what is wro
       /another process listens there.* needs its own listen\.port and admin\.listen\.port/,
     )
     // Nothing is left behind that would stop the next start.
-    await expect(readFile(join(folder, 'data', 'lock'))).rejects.toThrow('ENOENT')
+    await expect(readFile(join(directory, 'data', 'lock'))).rejects.toThrow('ENOENT')
   })
 })
 
-describe('wrong use of the command line is exit code 2, help is 0', () => {
+describe('command-line usage', () => {
   test.each([
     [['serve', '--port', '9000'], /^error: unknown option '--port'\n\(.* --set listen\.port=9000\)\n$/],
     [['--port', '9000'], /^error: unknown option '--port'\n\(.* --set listen\.port=9000\)\n$/],
@@ -216,26 +221,29 @@ describe('wrong use of the command line is exit code 2, help is 0', () => {
     [['purg'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
     [['serve', 'extra'], /^error: serve does not accept 'extra'; .* --set listen\.port=9000\n$/],
     [['mode=sealed'], /^error: 'mode=sealed' must follow --set; with npm: npm start -- --set mode=sealed\n$/],
-  ])('%j', async (args, words) => {
+  ])('the arguments %j print a usage error and exit with 2', async (args, expected) => {
     const { code, stdout, stderr } = await run(args)
-    expect(stderr).toMatch(words)
+    expect(stderr).toMatch(expected)
     expect(stdout).toBe('')
     expect(code).toBe(2)
   })
 
-  test.each([['--help'], ['--version'], ['serve', '--help']])('%s %s', async (...args) => {
-    const { code, stdout, stderr } = await run(args.filter((arg) => arg !== undefined))
-    expect(stdout).not.toBe('')
-    expect(stderr).toBe('')
-    expect(code).toBe(0)
-  })
+  test.each([['--help'], ['--version'], ['serve', '--help']])(
+    'the arguments %s %s print to stdout and exit with 0',
+    async (...args) => {
+      const { code, stdout, stderr } = await run(args.filter((arg) => arg !== undefined))
+      expect(stdout).not.toBe('')
+      expect(stderr).toBe('')
+      expect(code).toBe(0)
+    },
+  )
 })
 
-test('an old Node.js is reported in one line, before it stumbles over the code', async ({ skip }) => {
+test('a Node.js that is too old is reported in one line instead of a syntax error', async ({ skip }) => {
   const version = versionOf(SYSTEM_NODE)
   skip(!prefers(`a Node.js older than 24 at ${SYSTEM_NODE}`, Number.parseInt(version ?? '', 10) < 24))
-  // Far from any package that brings a newer one.
-  const program = join(folder, 'program')
+  // Copies the program away from any package that provides a newer Node.js.
+  const program = join(directory, 'program')
   await cp(dirname(MAIN), program, { recursive: true })
   await writeFile(join(program, 'package.json'), '{ "type": "module" }')
   const result = await run(['--version'], { node: SYSTEM_NODE, program: join(program, basename(MAIN)) })

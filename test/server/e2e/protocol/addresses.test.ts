@@ -9,7 +9,7 @@ const HOST_WITH_PORT = 'ported.example.test:8443'
 const PUNYCODE_HOST = 'xn--bcher-kva.example'
 
 let origin: TestOrigin
-/** For tests that look at nothing but their own answers. */
+/** For tests that check only their own responses. */
 let shared: TestMirror
 
 beforeAll(async () => {
@@ -22,7 +22,7 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-/** Installs as a client does: by the link that the document gives, resolved against the document's own URL. */
+/** Installs as a client does, by resolving the link in VERSION.json against that file's URL. */
 async function install(mirror: TestMirror, provider: string, version: string, platform = 'linux_amd64') {
   const index = await mirror.index(provider)
   const document = await mirror.version(provider, version)
@@ -45,7 +45,7 @@ describe('names that look like versions or platforms', () => {
     ['index', '1.0.0-index.json'],
     ['json', '1.0.0-alpha.json'],
   ]
-  test.each(rows)('%s %s is listed, described and served', async (type, version) => {
+  test.each(rows)('a provider named %s with version %s is listed and served', async (type, version) => {
     const provider = `${HOST}/acme/${type}`
     const release = await origin.publish({ provider, version, platforms: ['linux_amd64', 'darwin_arm64'] })
     const { index, document, archive } = await install(shared, provider, version)
@@ -54,7 +54,7 @@ describe('names that look like versions or platforms', () => {
     expect(archive.body.equals(await release.package('linux_amd64').bytes())).toBe(true)
   })
 
-  test('a version with build metadata is asked literally and encoded', async () => {
+  test('a version with build metadata can be requested with a literal or an encoded "+"', async () => {
     const release = await origin.publish({ provider: 'acme/built', version: '1.1.0+b1' })
     await using mirror = await startMirror({ origin })
     const { url, archive } = await install(mirror, `${HOST}/acme/built`, '1.1.0+b1')
@@ -68,13 +68,13 @@ describe('names that look like versions or platforms', () => {
   })
 })
 
-describe('one bad entry of a list hides no good one', () => {
+describe('an invalid entry in a version list', () => {
   test.each([
     ['v2.5.3-alpha1', '2.5.2'],
     ['latest', '1.0.0'],
     ['1.2.3.4', '1.0.0'],
     ['', '1.0.0'],
-  ])('%j is left out with one warning, %s is listed', async (bad, good) => {
+  ])('the invalid version %j is omitted with one warning, and %s is still listed', async (bad, good) => {
     const provider = `acme/listed${bad.length}`
     await origin.publish({ provider, version: good })
     const list = { versions: [good, bad].map((version) => ({ version, protocols: ['5.0'], platforms: [] })) }
@@ -89,7 +89,7 @@ describe('one bad entry of a list hides no good one', () => {
     expect(JSON.stringify(warnings[0])).toContain(JSON.stringify(JSON.stringify(bad)).slice(1, -1))
   })
 
-  test('a spelling that is not canonical is shown canonically, and asked of the origin as it spells it', async () => {
+  test('a non-canonical version is listed in canonical form, and requested from the origin as published', async () => {
     await origin.publish({ provider: 'acme/short', version: '1.1' })
     await using mirror = await startMirror({ origin })
     expect((await mirror.index('acme/short')).json()).toEqual({ versions: { '1.1.0': {} } })
@@ -100,8 +100,8 @@ describe('one bad entry of a list hides no good one', () => {
   })
 })
 
-describe('the list is the list of the origin, not of the cache', () => {
-  test('with one version cached, all of them are listed', async () => {
+describe('listings with a partly filled cache', () => {
+  test("index.json lists all of the origin's versions, not only the cached one", async () => {
     for (const version of ['1.0.0', '1.1.0', '2.0.0-rc.1']) await origin.publish({ provider: 'acme/many', version })
     await using mirror = await startMirror({ origin })
     await install(mirror, `${HOST}/acme/many`, '1.0.0')
@@ -109,7 +109,7 @@ describe('the list is the list of the origin, not of the cache', () => {
     expect(Object.keys(versions)).toEqual(['1.0.0', '1.1.0', '2.0.0-rc.1'])
   })
 
-  test('a document names every published platform, cached or not', async () => {
+  test('VERSION.json lists every published platform, cached or not', async () => {
     const release = await origin.publish({ provider: 'acme/wide', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     await install(mirror, `${HOST}/acme/wide`, '1.0.0')
@@ -119,7 +119,7 @@ describe('the list is the list of the origin, not of the cache', () => {
   })
 })
 
-describe('a client that uses the wrong protocol or path learns the right base URL', () => {
+describe('a request with the wrong protocol or path', () => {
   const paths = [
     '/v1/providers/acme/widget/versions',
     '/v1/providers/hashicorp/aws/5.0.0/download/linux/amd64',
@@ -132,21 +132,21 @@ describe('a client that uses the wrong protocol or path learns the right base UR
     '/providers/acme/widget/index.json',
     '/anything/else',
   ]
-  test.each(paths)('%s', async (path) => {
-    const answer = await shared.ask(path)
-    expect(answer.status).toBe(404)
-    expect(answer.json().code).toBe('ROUTE_NOT_FOUND')
+  test.each(paths)('%s returns 404 with the correct base URL', async (path) => {
+    const response = await shared.ask(path)
+    expect(response.status).toBe(404)
+    expect(response.json().code).toBe('ROUTE_NOT_FOUND')
     const base = /versions$|download/.test(path) ? 'v1/providers/REGISTRY/' : 'providers/'
-    expect(answer.json().base_url).toBe(`${shared.url}${base}`)
-    expect(answer.json().error).toContain(` = "${shared.url}${base}"`)
-    const requestId = answer.headers['x-request-id']
+    expect(response.json().base_url).toBe(`${shared.url}${base}`)
+    expect(response.json().error).toContain(` = "${shared.url}${base}"`)
+    const requestId = response.headers['x-request-id']
     await expect
       .poll(() => shared.logLines.filter((line) => line.requestId === requestId))
       .toMatchObject([{ level: 'warn', msg: 'request', route: 'not found' }])
     expect(origin.connections).toBe(0)
   })
 
-  test('the public URL, where it is configured, is the one that is named', async () => {
+  test('the base URL in a 404 uses publicUrl if that is configured', async () => {
     const port = await freePort()
     const publicUrl = `https://localhost:${port}/terraform/`
     await using mirror = await startMirror({
@@ -159,31 +159,34 @@ describe('a client that uses the wrong protocol or path learns the right base UR
   })
 })
 
-describe('addresses of a time before namespaces', () => {
-  test.each(['aws', 'google-beta'])('-/%s is 404 with a hint and leaves nothing behind', async (type) => {
-    await using mirror = await startMirror({ origin })
-    const answer = await mirror.index(`${HOST}/-/${type}`)
-    expect(answer.status).toBe(404)
-    expect(answer.json().hint).toContain(`terraform state replace-provider ${HOST}/-/${type}`)
-    expect((await mirror.version(`${HOST}/-/${type}`, '1.0.0')).json()).toEqual({ archives: {} })
-    expect(origin.connections).toBe(0)
-    expect((await readdir(mirror.dataDir, { recursive: true })).filter((path) => /(^|\/)-$/.test(path))).toEqual([])
-  })
+describe('legacy provider addresses without a namespace', () => {
+  test.each(['aws', 'google-beta'])(
+    'the legacy address -/%s returns 404 with a replace-provider hint, and stores nothing',
+    async (type) => {
+      await using mirror = await startMirror({ origin })
+      const response = await mirror.index(`${HOST}/-/${type}`)
+      expect(response.status).toBe(404)
+      expect(response.json().hint).toContain(`terraform state replace-provider ${HOST}/-/${type}`)
+      expect((await mirror.version(`${HOST}/-/${type}`, '1.0.0')).json()).toEqual({ archives: {} })
+      expect(origin.connections).toBe(0)
+      expect((await readdir(mirror.dataDir, { recursive: true })).filter((path) => /(^|\/)-$/.test(path))).toEqual([])
+    },
+  )
 })
 
-describe('one host, one spelling', () => {
+describe('host and address normalization', () => {
   test.each([HOST_WITH_PORT, HOST_WITH_PORT.replace(':', '%3A'), HOST_WITH_PORT.toUpperCase()])(
     '%s reaches the origin that is configured with its port',
     async (host) => {
       await origin.publish({ provider: `${HOST_WITH_PORT}/acme/widget`, version: '1.0.0' })
       await using mirror = await startMirror({ origin })
-      const answer = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
-      expect(answer.json()).toEqual({ versions: { '1.0.0': {} } })
+      const response = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
+      expect(response.json()).toEqual({ versions: { '1.0.0': {} } })
       expect(origin.requests.map(({ headers }) => headers.host)).toEqual([HOST_WITH_PORT, HOST_WITH_PORT])
     },
   )
 
-  test('the default port is no port', async () => {
+  test('a host with port 443 is the same origin as the host without a port', async () => {
     await origin.publish({ provider: 'acme/default', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const host of [HOST, `${HOST}:443`, `${HOST}%3A0443`]) {
@@ -192,17 +195,17 @@ describe('one host, one spelling', () => {
     expect(origin.count('versions acme/default')).toBe(1)
   })
 
-  test('Unicode, punycode and any letter case share one entry', async () => {
+  test('Unicode, punycode and case variants of a host share one cache entry', async () => {
     await origin.publish({ provider: `${PUNYCODE_HOST}/acme/widget`, version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const host of [PUNYCODE_HOST, 'b%C3%BCcher.example', 'B%C3%9CCHER.example', 'XN--BCHER-KVA.Example']) {
-      const answer = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
-      expect(answer.json()).toEqual({ versions: { '1.0.0': {} } })
+      const response = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
+      expect(response.json()).toEqual({ versions: { '1.0.0': {} } })
     }
     expect(origin.count(`versions ${PUNYCODE_HOST}/acme/widget`)).toBe(1)
   })
 
-  test('letter case of an address makes no second copy', async () => {
+  test('case variants of a provider address share one cache entry', async () => {
     await origin.publish({ provider: 'acme/cased', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const provider of ['acme/cased', 'Acme/Cased', 'ACME/CASED']) {
@@ -214,7 +217,7 @@ describe('one host, one spelling', () => {
     expect(origin.requests.filter(({ url }) => /[A-Z]/.test(url.replace('SHA256SUMS', '')))).toEqual([])
   })
 
-  test('two hosts are two origins: what is missing at one is not looked for at the other', async () => {
+  test('a provider that is missing at one origin is not looked up at another', async () => {
     await origin.publish({ provider: 'other.example.test/acme/only', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     expect((await mirror.index(`${HOST}/acme/only`)).status).toBe(404)
@@ -224,16 +227,19 @@ describe('one host, one spelling', () => {
 })
 
 describe('links to archives', () => {
-  test.each(['1.0.0', '2.0.0-beta.1+meta.5'])('are relative, plain and without a query (%s)', async (version) => {
-    const provider = `acme/linked${version.length}`
-    await origin.publish({ provider, version })
-    const { archives } = (await shared.version(provider, version)).json()
-    for (const { url } of Object.values<{ url: string }>(archives)) {
-      expect(url).toMatch(/^(?:[A-Za-z0-9._~-]|%2B)+(?:\/(?:[A-Za-z0-9._~-]|%2B)+)*$/)
-    }
-  })
+  test.each(['1.0.0', '2.0.0-beta.1+meta.5'])(
+    'archive links are relative, URL-safe and have no query (%s)',
+    async (version) => {
+      const provider = `acme/linked${version.length}`
+      await origin.publish({ provider, version })
+      const { archives } = (await shared.version(provider, version)).json()
+      for (const { url } of Object.values<{ url: string }>(archives)) {
+        expect(url).toMatch(/^(?:[A-Za-z0-9._~-]|%2B)+(?:\/(?:[A-Za-z0-9._~-]|%2B)+)*$/)
+      }
+    },
+  )
 
-  test('an archive is served with and without credentials, which reach nobody', async () => {
+  test('an archive is served with or without client credentials, which never reach the origin', async () => {
     await origin.publish({ provider: 'acme/open', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const authorization of ['Bearer planted-client-token', 'Basic cGxhbnRlZDpjbGllbnQ=', '']) {

@@ -5,7 +5,7 @@ import { FullDisk } from '../../../fixtures/full-disk.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 
-test('the first client has its bytes before the mirror reads the archive for its h1', async () => {
+test('the first client gets an archive before the mirror reads it again to compute its h1', async () => {
   await using origin = await startOrigin()
   const { sha256 } = await publishArchive(origin)
   const events: string[] = []

@@ -24,7 +24,7 @@ function hopsSeen(): string[] {
   return origin.requests.map(({ headers }) => String(headers['terramirror-hops']))
 }
 
-test('a mirror names itself to its origins, after those that the request has passed', async () => {
+test('a mirror appends its instance ID to the Terramirror-Hops header of origin requests', async () => {
   expect(instanceId).toMatch(/^[0-9a-f-]{36}$/)
   const headers = { 'Terramirror-Hops': 'first, second' }
   expect((await mirror.archive('acme/gadget', '1.0.0', 'linux_amd64', { headers })).status).toBe(200)
@@ -40,18 +40,15 @@ test.each([
   '/v1/providers/registry.example.test/acme/other/1.0.0/download/linux/amd64',
   '/v1/providers/registry.example.test/acme/other/1.0.0/archives/linux_amd64/other.zip',
   `/v1/providers/registry.example.test/acme/other/1.0.0/checksums/${'0'.repeat(64)}/SHA256SUMS`,
-])(
-  'a request that was here before is refused and asks no origin: mirrors never ask each other in a circle (%s)',
-  async (path) => {
-    const answer = await mirror.ask(path, { headers: { 'Terramirror-Hops': `other, ${instanceId}, third` } })
-    expect(answer.status).toBe(508)
-    expect(answer.json()).toMatchObject({ code: 'MIRROR_LOOP' })
-    expect(answer.json().error).toContain(`other -> ${instanceId} -> third`)
-    expect(origin.requests).toEqual([])
-  },
-)
+])('a request that loops back to the same mirror returns 508 without contacting the origin (%s)', async (path) => {
+  const response = await mirror.ask(path, { headers: { 'Terramirror-Hops': `other, ${instanceId}, third` } })
+  expect(response.status).toBe(508)
+  expect(response.json()).toMatchObject({ code: 'MIRROR_LOOP' })
+  expect(response.json().error).toContain(`other -> ${instanceId} -> third`)
+  expect(origin.requests).toEqual([])
+})
 
-test('a header that is no list of names does no harm', async () => {
+test('a malformed Terramirror-Hops header does not fail the request', async () => {
   const headers = { 'Terramirror-Hops': `${'x'.repeat(5_000)}, ;;, <script>` }
   expect((await mirror.index('acme/widget', { headers })).status).toBe(200)
 })

@@ -25,71 +25,73 @@ afterEach(async () => {
 
 interface Reply {
   readonly headers: IncomingHttpHeaders
-  // biome-ignore lint/suspicious/noExplicitAny: a document whose shape is what is tested
+  // biome-ignore lint/suspicious/noExplicitAny: the tests check the shape of the response
   readonly document: any
 }
 
-/** Over a new connection that would stay open, as clients have it: so the answer may come by the shortest way. */
-async function ask(document: string, headers = {}): Promise<Reply> {
+/** Uses a new keep-alive connection, as clients do, so that the response can take the fastest path. */
+async function fetchMetadata(document: string, headers = {}): Promise<Reply> {
   const agent = new Agent({ keepAlive: true, ca: mirror.caPem })
-  const asking = request(new URL(`${PROVIDER}/${document}`, mirror.url), { agent, headers })
-  asking.end()
-  const [response] = (await once(asking, 'response')) as [IncomingMessage]
+  const outgoing = request(new URL(`${PROVIDER}/${document}`, mirror.url), { agent, headers })
+  outgoing.end()
+  const [response] = (await once(outgoing, 'response')) as [IncomingMessage]
   let text = ''
-  for await (const piece of response) text += piece
+  for await (const chunk of response) text += chunk
   agent.destroy()
   expect(response.statusCode).toBe(200)
   return { headers: response.headers, document: JSON.parse(text) }
 }
 
-/** Until every way knows the document. */
-async function heat(): Promise<void> {
-  for (const document of ['index.json', '1.0.0.json']) for (let each = 0; each < 4; each++) await ask(document)
+/** Repeats the requests until every cache layer has the responses. */
+async function warmResponseCache(): Promise<void> {
+  for (const document of ['index.json', '1.0.0.json'])
+    for (let each = 0; each < 4; each++) await fetchMetadata(document)
 }
 
-const versions = async (): Promise<string[]> => Object.keys((await ask('index.json')).document.versions)
-const platforms = async (): Promise<string[]> => Object.keys((await ask('1.0.0.json')).document.archives)
-const hashes = async (): Promise<string[]> => (await ask('1.0.0.json')).document.archives.linux_amd64.hashes
+const versions = async (): Promise<string[]> => Object.keys((await fetchMetadata('index.json')).document.versions)
+const platforms = async (): Promise<string[]> => Object.keys((await fetchMetadata('1.0.0.json')).document.archives)
+const hashes = async (): Promise<string[]> => (await fetchMetadata('1.0.0.json')).document.archives.linux_amd64.hashes
 
-test('a hot document has the headers that a cold one has, over TLS too', async () => {
-  const lasting = ({ headers: { date: _date, 'x-request-id': _id, 'terramirror-cache': _cache, ...rest } }: Reply) =>
-    rest
+test('a response from the in-memory cache has the same headers as the first response', async () => {
+  const stableHeaders = ({
+    headers: { date: _date, 'x-request-id': _id, 'terramirror-cache': _cache, ...rest },
+  }: Reply) => rest
   for (const document of ['index.json', '1.0.0.json']) {
-    const cold = await ask(document)
+    const cold = await fetchMetadata(document)
     for (let each = 0; each < 5; each++) {
-      const hot = await ask(document)
-      expect(lasting(hot)).toEqual(lasting(cold))
+      const hot = await fetchMetadata(document)
+      expect(stableHeaders(hot)).toEqual(stableHeaders(cold))
       expect(hot.headers['terramirror-cache']).toBe('hit')
     }
   }
 })
 
-describe('a document that was hot is rendered again', () => {
-  beforeEach(heat)
+describe('invalidation of the in-memory response cache', () => {
+  beforeEach(warmResponseCache)
 
-  test('after the lifetime of the list', async () => {
+  test('a cached index.json is updated after the version list expires', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
     expect(await versions()).toEqual(['1.0.0'])
     clock.advance(300_000)
     expect(await versions()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('after somebody asked for a version that the list did not have', async () => {
+  test('a cached index.json is updated after a client requests a version that it lacks', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
     clock.advance(1)
     await mirror.version('acme/widget', '1.1.0')
     expect(await versions()).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('with the h1, once an archive is cached', async () => {
+  test('a cached VERSION.json gains the h1 hash once the archive is cached', async () => {
     expect(await hashes()).toHaveLength(1)
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     await expect.poll(hashes).toHaveLength(2)
-    await heat()
+    await warmResponseCache()
     expect(await hashes()).toHaveLength(2)
   })
 
-  test('after a re-release that nobody had installed', async () => {
+  test('an expired VERSION.json gets the new hashes of a re-released version that no client had installed', async () => {
     const before = await hashes()
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     clock.advance(300_000)
@@ -97,22 +99,22 @@ describe('a document that was hot is rendered again', () => {
     expect(await hashes()).not.toEqual(before)
   })
 
-  test('after a re-release was found when its archive was asked for', async () => {
+  test('a cached VERSION.json is updated when an archive download reveals a re-release', async () => {
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect((await hashes())[0]).toBe(`zh:${release.package('linux_amd64').sha256}`)
   })
 
-  test('marked as stale while the origin is down, and never as a hit', async () => {
+  test('expired responses are marked stale, never as hits, while the origin is down', async () => {
     await origin.stop()
     clock.advance(300_000)
     for (let each = 0; each < 3; each++) {
-      expect((await ask('index.json')).headers['terramirror-cache']).toBe('stale')
-      expect((await ask('1.0.0.json')).headers['terramirror-cache']).toBe('stale')
+      expect((await fetchMetadata('index.json')).headers['terramirror-cache']).toBe('stale')
+      expect((await fetchMetadata('1.0.0.json')).headers['terramirror-cache']).toBe('stale')
     }
   })
 
-  test('without a version that was withdrawn before anybody installed it', async () => {
+  test('a version that was withdrawn before any client installed it disappears from cached responses', async () => {
     await origin.publish({ provider: 'acme/widget', version: '2.0.0' })
     origin.withdraw('acme/widget', '1.0.0')
     clock.advance(300_000)
@@ -128,7 +130,7 @@ test('only OpenTofu 1.10 and 1.11 get no h1, and no cache mixes the responses', 
   const tags = new Set<unknown>()
   for (let round = 0; round < 3; round++) {
     for (const agent of [...onlyZh, ...others]) {
-      const { headers, document } = await ask('1.0.0.json', { 'user-agent': agent })
+      const { headers, document } = await fetchMetadata('1.0.0.json', { 'user-agent': agent })
       const schemes = document.archives.linux_amd64.hashes.map((hash: string) => hash.slice(0, 2))
       expect(schemes, agent).toEqual(onlyZh.includes(agent) ? ['zh'] : ['zh', 'h1'])
       expect(headers.vary).toBe('Accept-Encoding, User-Agent')

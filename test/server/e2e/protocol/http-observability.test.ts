@@ -18,7 +18,7 @@ beforeAll(async () => {
 beforeEach(() => origin.reset())
 afterAll(() => origin[Symbol.asyncDispose]())
 
-/** The lines of the log about requests, once `count` of them are there: a line is written after its answer. */
+/** Waits for `count` request log lines and returns all of them. A request is logged after its response. */
 async function requestLines(mirror: TestMirror, count: number): Promise<Record<string, unknown>[]> {
   const lines = () => mirror.logLines.filter(({ msg }) => msg === 'request')
   await expect.poll(() => lines().length).toBeGreaterThanOrEqual(count)
@@ -51,7 +51,7 @@ describe('health', () => {
     expect([ready.status, ready.json()]).toEqual([200, { status: 'ready' }])
   })
 
-  test('healthz and readyz answer at once while an origin hangs', async () => {
+  test('healthz and readyz respond immediately while an origin hangs', async () => {
     await using mirror = await startMirror({ origin })
     origin.fault({}, { hang: true })
     const hanging = mirror.index('acme/widget').catch(() => undefined)
@@ -66,13 +66,13 @@ describe('health', () => {
 })
 
 describe('metrics', () => {
-  test('are in the format of Prometheus, with a type and a help for each, under one prefix', async () => {
+  test('metrics use the Prometheus text format, with TYPE and HELP lines and known prefixes', async () => {
     await using mirror = await startMirror({ origin })
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
-    const answer = await mirror.ask('/metrics')
-    expect(answer.status).toBe(200)
-    expect(answer.headers['content-type']).toMatch(/^text\/plain; version=0\.0\.4/)
-    const text = answer.body.toString()
+    const response = await mirror.ask('/metrics')
+    expect(response.status).toBe(200)
+    expect(response.headers['content-type']).toMatch(/^text\/plain; version=0\.0\.4/)
+    const text = response.body.toString()
     const declared = new Set([...text.matchAll(/^# TYPE (\S+) (counter|gauge|histogram)$/gm)].map(([, name]) => name))
     const names = [
       'terramirror_requests_total',
@@ -99,7 +99,7 @@ describe('metrics', () => {
     }
   })
 
-  test('count what happened', async () => {
+  test('metrics count requests, bytes, origin requests and verifications', async () => {
     await using mirror = await startMirror({ origin })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
@@ -119,7 +119,7 @@ describe('metrics', () => {
     expect(valueIn(metrics, 'terramirror_downloads_in_flight')).toBe(0)
   })
 
-  test('tell what this instance is: its version, its mode, its certificates, its disk, its origins', async () => {
+  test('metrics report the version, mode, certificate expiry, disk space and origin health', async () => {
     await using mirror = await startMirror({ origin })
     await mirror.index('acme/widget')
     const metrics = await mirror.metrics()
@@ -136,12 +136,12 @@ describe('metrics', () => {
       valueIn(metrics, 'terramirror_disk_free_bytes'),
     )
     expect(metrics).toContain(`terramirror_origin_failing{origin="${HOST}"} 0`)
-    const answered = valueIn(metrics, `terramirror_origin_last_answer_timestamp_seconds{origin="${HOST}"}`)
-    expect(Math.abs(answered - now)).toBeLessThan(60)
+    const lastResponse = valueIn(metrics, `terramirror_origin_last_answer_timestamp_seconds{origin="${HOST}"}`)
+    expect(Math.abs(lastResponse - now)).toBeLessThan(60)
     expect(valueIn(metrics, `terramirror_upstream_requests_in_flight{host="${HOST}"}`)).toBe(0)
   })
 
-  test('tell of an origin that hangs while it hangs, and how old the answers are that are given instead', async () => {
+  test('metrics show a hanging origin request and the age of the stale responses', async () => {
     let now = Date.now()
     const config = { freshness: { versions: '1m' } }
     await using mirror = await startMirror({ origin, config, now: () => now })
@@ -158,10 +158,10 @@ describe('metrics', () => {
     expect([age('600'), age('21600')]).toEqual([0, 1])
   })
 
-  test('count each provider that is used, where that is wanted', async () => {
+  test('metrics.perProvider counts requests for each provider that exists', async () => {
     await using mirror = await startMirror({ origin, config: { metrics: { perProvider: true } } })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
-    // Of these most are answered from memory, and counted in bulk.
+    // Most of these are served from memory, and counted in bulk.
     for (let each = 0; each < 5; each++) await mirror.index('acme/widget')
     await mirror.index('acme/nothing')
     await requestLines(mirror, 7)
@@ -173,7 +173,9 @@ describe('metrics', () => {
     expect(metrics).not.toContain('acme/nothing')
   })
 
-  test('hundreds of made-up providers, hosts and paths add no series', { timeout: 240_000 }, async () => {
+  test('requests for hundreds of made-up providers, hosts and paths add no metric series', {
+    timeout: 240_000,
+  }, async () => {
     // A pattern lets clients choose host names, and each one is looked up.
     const config = { origins: { '*.made-up.invalid': {} }, upstream: { retries: 0 } }
     await using mirror = await startMirror({ origin, config })
@@ -188,7 +190,7 @@ describe('metrics', () => {
         `/v1/providers/n${name}/widget/versions`,
         `/${name}`,
       ])
-    const askAll = async (paths: string[]): Promise<void> => {
+    const requestAll = async (paths: string[]): Promise<void> => {
       const queue = [...paths]
       const worker = async (): Promise<void> => {
         for (let path = queue.pop(); path !== undefined; path = queue.pop()) await mirror.ask(path)
@@ -196,27 +198,28 @@ describe('metrics', () => {
       await Promise.all(Array.from({ length: 32 }, worker))
     }
     const few = invent(0).slice(0, 16)
-    await askAll(few)
+    await requestAll(few)
     await requestLines(mirror, few.length)
-    // What is measured after the start is there once and for all.
+    // Waits for the series that appear once, shortly after startup.
     const measured = /^terramirror_held_items\{kind="module"\}[\s\S]*^terramirror_disk_used_bytes \d/m
     await expect.poll(() => mirror.metrics()).toMatch(measured)
     const before = seriesOf(await mirror.metrics())
     const many = invent(1)
-    await askAll(many)
+    await requestAll(many)
     await requestLines(mirror, few.length + many.length)
     const after = seriesOf(await mirror.metrics())
     const fresh = after.filter((series) => !before.includes(series) && !series.includes('route="/metrics"'))
-    // Kinds of garbage collection come as they happen, and so does a 504 of a machine that is too busy: known labels, both.
-    const happens = /^nodejs_|status="504"|outcome="none"/
-    expect(fresh.filter((series) => !happens.test(series))).toEqual([])
+    // New kinds of garbage collection can appear at any time, and so can a 504 on a busy machine. Both have a fixed set
+    // of labels.
+    const incidental = /^nodejs_|status="504"|outcome="none"/
+    expect(fresh.filter((series) => !incidental.test(series))).toEqual([])
   })
 })
 
 describe('the log', () => {
-  test('has one line for each request, with the route as a template and what was parsed', async () => {
+  test('the log has one line for each request, with the route template and the parsed parameters', async () => {
     await using mirror = await startMirror({ origin, config: { log: { format: 'json', level: 'info' } } })
-    const answers = [
+    const responses = [
       await mirror.index('acme/widget'),
       await mirror.version('ACME/widget', '1.0.0'),
       await mirror.archive('acme/widget', '1.0.0', 'linux_amd64'),
@@ -227,7 +230,7 @@ describe('the log', () => {
     ]
     const provider = `${HOST}/acme/widget`
     const archive = { route: ROUTES.archive, provider, version: '1.0.0', platform: 'linux_amd64' }
-    const size = Number(answers[2]?.headers['content-length'])
+    const size = Number(responses[2]?.headers['content-length'])
     const expected = [
       { method: 'GET', route: ROUTES.index, provider, status: 200, outcome: 'miss', level: 'info' },
       { method: 'GET', route: ROUTES.version, provider, version: '1.0.0', status: 200, outcome: 'miss' },
@@ -239,14 +242,14 @@ describe('the log', () => {
     ]
     const lines = await requestLines(mirror, expected.length)
     expect(lines).toHaveLength(expected.length)
-    for (const [place, { headers }] of answers.entries()) {
+    for (const [index, { headers }] of responses.entries()) {
       const line = lines.filter(({ requestId }) => requestId === headers['x-request-id'])
-      expect(line).toMatchObject([expected[place] ?? {}])
+      expect(line).toMatchObject([expected[index] ?? {}])
       expect(line[0]?.ms).toBeTypeOf('number')
     }
   })
 
-  test('never repeats a path or a query of a request', async () => {
+  test("the log never contains a request's raw path or query", async () => {
     await using mirror = await startMirror({ origin, config: { log: { format: 'json', level: 'trace' } } })
     await mirror.ask('/providers/planted-path/x?token=planted-query')
     await mirror.ask(`/providers/${HOST}/acme/widget/index.json?token=planted-query`)
@@ -256,7 +259,7 @@ describe('the log', () => {
     expect(mirror.logText).not.toContain('planted')
   })
 
-  test('tells at the default level which call to an origin failed, and how', async () => {
+  test('a failed origin request is logged at the default level, with its URL and error', async () => {
     await using mirror = await startMirror({ origin, config: { log: { format: 'json', level: 'info' } } })
     const url = `https://${HOST}/v1/providers/acme`
     const warned = (upstreamUrl: string, more: Record<string, unknown>) =>
@@ -280,7 +283,7 @@ describe('the log', () => {
     await warned(sumsUrl, { code: 'UPSTREAM_UNREACHABLE' })
   })
 
-  test('tells of a failed download of an archive on the line of the request', async () => {
+  test("a failed archive download is logged in the line of the client's request", async () => {
     await using mirror = await startMirror({ origin, config: { log: { format: 'json', level: 'info' } } })
     await origin.publish({ provider: 'acme/d', version: '1.0.0' })
     origin.fault({ kind: 'archive', provider: 'acme/d' }, { status: 500 })

@@ -21,7 +21,7 @@ beforeAll(async () => {
   etag = `"${release.package(PLATFORM).sha256}"`
   const warmed = await mirror.archive('acme/widget', '1.0.0', PLATFORM)
   expect(warmed.body.equals(bytes)).toBe(true)
-  // It comes by itself, and must not come between two questions that are compared.
+  // The h1 is added in the background, and must not appear between two responses that are compared.
   while (!(await mirror.version('acme/widget', '1.0.0')).body.includes('"h1:')) await delay(20)
 })
 beforeEach(() => origin.reset())
@@ -42,18 +42,24 @@ describe('methods', () => {
     '/providers/registry.example.test/acme/widget/1.0.0/linux_amd64/x.zip',
   ]
   const methods = ['POST', 'PUT', 'DELETE', 'PATCH', 'OPTIONS', 'PROPFIND']
-  test.each(methods)('%s is 405 with Allow on every path, and reaches nothing', async (method) => {
-    for (const path of paths) {
-      const answer = await mirror.ask(path, { method })
-      expect(answer.status).toBe(405)
-      expect(answer.headers.allow).toBe('GET, HEAD')
-      expect(answer.json()).toMatchObject({ code: 'METHOD_NOT_ALLOWED', request_id: answer.headers['x-request-id'] })
-    }
-    expect(origin.connections).toBe(0)
-  })
+  test.each(methods)(
+    '%s returns 405 with an Allow header on every path, without contacting the origin',
+    async (method) => {
+      for (const path of paths) {
+        const response = await mirror.ask(path, { method })
+        expect(response.status).toBe(405)
+        expect(response.headers.allow).toBe('GET, HEAD')
+        expect(response.json()).toMatchObject({
+          code: 'METHOD_NOT_ALLOWED',
+          request_id: response.headers['x-request-id'],
+        })
+      }
+      expect(origin.connections).toBe(0)
+    },
+  )
 })
 
-describe('HEAD answers as GET would, without a body', () => {
+describe('HEAD requests', () => {
   const paths: [string, string][] = [
     ['index.json', '/providers/registry.example.test/acme/widget/index.json'],
     ['VERSION.json', '/providers/registry.example.test/acme/widget/1.0.0.json'],
@@ -64,11 +70,11 @@ describe('HEAD answers as GET would, without a body', () => {
     ['an origin that is not allowed', '/providers/elsewhere.example/acme/widget/index.json'],
     ['a hostile host', '/providers/127.0.0.1/acme/widget/index.json'],
     ['a hostile path', '/providers/%2e%2e/acme/widget/index.json'],
-    ['the other protocol', '/v1/providers/acme/widget/versions'],
+    ['a misplaced registry request', '/v1/providers/acme/widget/versions'],
     ['/healthz', '/healthz'],
     ['/readyz', '/readyz'],
   ]
-  test.each(paths)('%s', async (_what, path) => {
+  test.each(paths)('HEAD returns the same status and headers as GET, without a body, for %s', async (_what, path) => {
     const whole = await mirror.ask(path)
     const head = await mirror.ask(path, { method: 'HEAD' })
     expect(head.status).toBe(whole.status)
@@ -81,14 +87,14 @@ describe('HEAD answers as GET would, without a body', () => {
     expect(head.headers.etag).toBe(whole.headers.etag)
   })
 
-  test('/metrics', async () => {
+  test('HEAD /metrics returns 200 without a body', async () => {
     const head = await mirror.ask('/metrics', { method: 'HEAD' })
     expect(head.status).toBe(200)
     expect(head.headers['content-type']).toMatch(/^text\/plain/)
     expect(head.body).toHaveLength(0)
   })
 
-  test('a cold archive: at once, with no length and no promise of ranges, and the GET joins the same download', async () => {
+  test('HEAD for an uncached archive responds immediately without a length, and starts one shared download', async () => {
     await origin.publish({ provider: 'acme/cold', version: '1.0.0' })
     const slow = origin.fault({ kind: 'archive', provider: 'acme/cold' }, { stall: 0.5 })
     const head = await mirror.archive('acme/cold', '1.0.0', PLATFORM, { method: 'HEAD' })
@@ -104,7 +110,7 @@ describe('HEAD answers as GET would, without a body', () => {
     expect(origin.count('HEAD')).toBe(0)
   })
 
-  test('after the HEAD of a cold archive the GET gets the whole of it by one request to the origin', async () => {
+  test('a GET after a HEAD for an uncached archive joins the same origin download', async () => {
     const cold = await origin.publish({ provider: 'acme/cool', version: '1.0.0' })
     origin.fault({ kind: 'archive' }, { delayMs: 300 })
     const head = await mirror.archive('acme/cool', '1.0.0', PLATFORM, { method: 'HEAD' })
@@ -128,50 +134,53 @@ describe('ranges of a cached archive', () => {
     ['bytes=-99999999', 0, -1],
     ['BYTES=5-9', 5, 10],
   ]
-  test.each(satisfiable)('%s is 206 with these bytes', async (range, start, end) => {
-    const answer = await get({ range })
+  test.each(satisfiable)('Range: %s returns 206 with the requested bytes', async (range, start, end) => {
+    const response = await get({ range })
     const size = bytes.length
     const from = start < 0 ? size + start : start
     const to = end < 0 ? size : end
-    expect(answer.status).toBe(206)
-    expect(answer.headers['content-range']).toBe(`bytes ${from}-${to - 1}/${size}`)
-    expect(answer.headers['content-length']).toBe(String(to - from))
-    expect(answer.body.equals(bytes.subarray(from, to))).toBe(true)
-    expect(answer.headers.etag).toBe(etag)
+    expect(response.status).toBe(206)
+    expect(response.headers['content-range']).toBe(`bytes ${from}-${to - 1}/${size}`)
+    expect(response.headers['content-length']).toBe(String(to - from))
+    expect(response.body.equals(bytes.subarray(from, to))).toBe(true)
+    expect(response.headers.etag).toBe(etag)
   })
 
   const ignored = ['bytes=0-1,5-9', 'bytes=0-1, 700-', 'lines=1-2', 'bytes=9-5', 'bytes=', 'bytes=-', 'bytes=a-b', 'x']
-  test.each(ignored)('%s is the whole archive with 200', async (range) => {
-    const answer = await get({ range })
-    expect(answer.status).toBe(200)
-    expect(answer.headers['content-range']).toBeUndefined()
-    expect(answer.body.equals(bytes)).toBe(true)
+  test.each(ignored)('Range: %s is ignored and returns the whole archive with 200', async (range) => {
+    const response = await get({ range })
+    expect(response.status).toBe(200)
+    expect(response.headers['content-range']).toBeUndefined()
+    expect(response.body.equals(bytes)).toBe(true)
   })
 
-  test.each(['bytes=99999999-', 'bytes=99999999-999999999', 'bytes=-0'])('%s is 416 with the size', async (range) => {
-    const answer = await get({ range })
-    expect(answer.status).toBe(416)
-    expect(answer.headers['content-range']).toBe(`bytes */${bytes.length}`)
-    expect(answer.body).toHaveLength(0)
-  })
+  test.each(['bytes=99999999-', 'bytes=99999999-999999999', 'bytes=-0'])(
+    "Range: %s returns 416 with the archive's size",
+    async (range) => {
+      const response = await get({ range })
+      expect(response.status).toBe(416)
+      expect(response.headers['content-range']).toBe(`bytes */${bytes.length}`)
+      expect(response.body).toHaveLength(0)
+    },
+  )
 
-  test('If-Range: the range if the archive is still the same, else the whole', async () => {
+  test('If-Range returns the range if the ETag matches, and otherwise the whole archive', async () => {
     expect((await get({ range: 'bytes=0-9', 'if-range': etag })).status).toBe(206)
     for (const ifRange of ['"other"', `W/${etag}`, new Date().toUTCString()]) {
       const whole = await get({ range: 'bytes=0-9', 'if-range': ifRange })
       expect(whole.status).toBe(200)
       expect(whole.body).toHaveLength(bytes.length)
     }
-    // If-Range is judged before the range itself.
+    // If-Range is evaluated before the range itself.
     expect((await get({ range: 'bytes=99999999-', 'if-range': '"other"' })).status).toBe(200)
   })
 
-  test('If-None-Match: 304 for the same archive, whatever else is asked', async () => {
+  test('a matching If-None-Match returns 304, also for range and HEAD requests', async () => {
     for (const ifNoneMatch of [etag, `"other", ${etag}`, `W/${etag}`, '*']) {
-      const answer = await get({ 'if-none-match': ifNoneMatch })
-      expect(answer.status, ifNoneMatch).toBe(304)
-      expect(answer.body).toHaveLength(0)
-      expect(answer.headers.etag).toBe(etag)
+      const response = await get({ 'if-none-match': ifNoneMatch })
+      expect(response.status, ifNoneMatch).toBe(304)
+      expect(response.body).toHaveLength(0)
+      expect(response.headers.etag).toBe(etag)
       expect((await get({ 'if-none-match': ifNoneMatch, range: 'bytes=0-9' })).status).toBe(304)
       expect((await get({ 'if-none-match': ifNoneMatch }, 'HEAD')).status).toBe(304)
     }
@@ -184,33 +193,33 @@ describe('ranges of a cached archive', () => {
     expect(head.headers['content-length']).toBe(String(bytes.length))
   })
 
-  test('a range of a cold archive is that range, after one download of the whole', async () => {
+  test('a range request for an uncached archive downloads the whole archive once and returns the range', async () => {
     const cold = await origin.publish({ provider: 'acme/ranged', version: '1.0.0' })
-    const answer = await mirror.archive('acme/ranged', '1.0.0', PLATFORM, { headers: { range: 'bytes=10-19' } })
-    expect(answer.status).toBe(206)
-    expect(answer.body.equals((await cold.package(PLATFORM).bytes()).subarray(10, 20))).toBe(true)
+    const response = await mirror.archive('acme/ranged', '1.0.0', PLATFORM, { headers: { range: 'bytes=10-19' } })
+    expect(response.status).toBe(206)
+    expect(response.body.equals((await cold.package(PLATFORM).bytes()).subarray(10, 20))).toBe(true)
     expect(origin.requests.filter(({ kind }) => kind === 'archive').map(({ headers }) => headers.range)).toEqual([
       undefined,
     ])
   })
 })
 
-describe('no proxy on the way may change the bytes', () => {
+describe('content encoding and media types', () => {
   const encodings = ['gzip', 'gzip, deflate, br, zstd', 'br;q=1.0, *;q=0.5', 'identity;q=0, gzip']
   test.each(encodings)('Accept-Encoding: %s gets the identity coding with an exact length', async (encoding) => {
-    const asks: Ask = { headers: { 'accept-encoding': encoding } }
-    const index = await mirror.index('acme/widget', asks)
-    const version = await mirror.version('acme/widget', '1.0.0', asks)
-    const archive = await mirror.archive('acme/widget', '1.0.0', PLATFORM, asks)
-    for (const answer of [index, version, archive]) {
-      expect(answer.headers['content-encoding']).toBeUndefined()
-      expect(answer.headers['content-length']).toBe(String(answer.body.length))
-      expect(answer.headers['cache-control']).toContain('no-transform')
+    const options: Ask = { headers: { 'accept-encoding': encoding } }
+    const index = await mirror.index('acme/widget', options)
+    const version = await mirror.version('acme/widget', '1.0.0', options)
+    const archive = await mirror.archive('acme/widget', '1.0.0', PLATFORM, options)
+    for (const response of [index, version, archive]) {
+      expect(response.headers['content-encoding']).toBeUndefined()
+      expect(response.headers['content-length']).toBe(String(response.body.length))
+      expect(response.headers['cache-control']).toContain('no-transform')
     }
     expect(archive.body.equals(bytes)).toBe(true)
   })
 
-  test('the media types are those that clients insist on', async () => {
+  test('metadata and archives have exactly the media types that clients require', async () => {
     expect((await mirror.index('acme/widget')).headers['content-type']).toBe('application/json')
     expect((await mirror.version('acme/widget', '1.0.0')).headers['content-type']).toBe('application/json')
     expect((await get({})).headers['content-type']).toBe('application/zip')

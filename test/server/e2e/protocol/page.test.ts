@@ -38,16 +38,16 @@ async function page(path = '/', headers: Record<string, string> = BROWSER): Prom
 }
 
 describe('the page at /', () => {
-  test('everybody gets it, with the address that was asked in its configurations', async () => {
+  test('the setup page is served for any Accept header, with the requested URL in its examples', async () => {
     for (const headers of [BROWSER, ...CLIENTS]) {
-      const answer = await mirror.ask('/', { headers })
-      expect(answer.status).toBe(200)
-      expect(answer.headers['content-type']).toBe(PAGE)
-      expect(answer.body.toString()).toContain(`url = &quot;${mirror.url}providers/&quot;`)
+      const response = await mirror.ask('/', { headers })
+      expect(response.status).toBe(200)
+      expect(response.headers['content-type']).toBe(PAGE)
+      expect(response.body.toString()).toContain(`url = &quot;${mirror.url}providers/&quot;`)
     }
   })
 
-  test('its headers keep everything else away', async () => {
+  test('the setup page has restrictive security headers', async () => {
     const { headers } = await mirror.ask('/')
     expect(headers['content-security-policy']).toMatch(/^default-src 'none'; .*frame-ancestors 'none'$/)
     expect(headers).toMatchObject({
@@ -58,7 +58,7 @@ describe('the page at /', () => {
     })
   })
 
-  test('HEAD answers as GET would', async () => {
+  test('HEAD returns the same status and headers as GET for pages and the CA file', async () => {
     for (const path of ['/', '/ca.pem', '/docs/limits.md', '/v1/providers/', '/browse/providers']) {
       const get = () => mirror.ask(path, { headers: BROWSER })
       const before = await get()
@@ -74,15 +74,15 @@ describe('the page at /', () => {
   })
 
   test.each(['evil.example/"><script>', '<b>.example', 'a!b.example', 'user@evil.example', 'x'.repeat(300), '[::1'])(
-    'a Host that is none is not repeated: %s',
+    'the setup page does not echo the invalid Host header %s',
     async (host) => {
-      const answer = await mirror.ask('/', { headers: { ...BROWSER, host } })
-      expect(answer.body.toString()).not.toContain(host.slice(0, 200))
-      expect(answer.body.toString()).not.toContain('evil.example')
+      const response = await mirror.ask('/', { headers: { ...BROWSER, host } })
+      expect(response.body.toString()).not.toContain(host.slice(0, 200))
+      expect(response.body.toString()).not.toContain('evil.example')
     },
   )
 
-  test('it counts what it has cached', async () => {
+  test('the setup page shows the number and size of cached packages', async () => {
     await expect.poll(() => page()).toContain('<span>0 packages cached</span>')
     for (const platform of ['linux_amd64', 'darwin_arm64']) await mirror.archive('acme/widget', '1.0.0', platform)
     expect(await page()).toMatch(/<span>2 packages cached<\/span> <span>[1-9][\d.]* kB<\/span>/)
@@ -93,43 +93,43 @@ describe('the page at /', () => {
 
 describe('a path at which nothing is served', () => {
   const paths = ['/providers/x', '/v1/providers/', '/registry.example.test/acme/widget/index.json', '/x-secret-x']
-  test.each(paths)('%s is a 404: the page for browsers, JSON for clients', async (path) => {
+  test.each(paths)('%s returns 404, as HTML to browsers and as JSON to other clients', async (path) => {
     const shown = await mirror.ask(path, { headers: BROWSER })
     expect([shown.status, shown.headers['content-type'], shown.headers.vary]).toEqual([404, PAGE, 'Accept'])
     expect(shown.body.toString()).toContain(`<code>${mirror.url}providers/</code>`)
     expect(shown.body.toString()).not.toContain('x-secret-x')
     for (const headers of CLIENTS) {
-      const told = await mirror.ask(path, { headers })
-      expect([told.status, told.headers['content-type']]).toEqual([404, 'application/json'])
-      expect(told.json()).toMatchObject({ code: 'ROUTE_NOT_FOUND', base_url: `${mirror.url}providers/` })
+      const response = await mirror.ask(path, { headers })
+      expect([response.status, response.headers['content-type']]).toEqual([404, 'application/json'])
+      expect(response.json()).toMatchObject({ code: 'ROUTE_NOT_FOUND', base_url: `${mirror.url}providers/` })
     }
   })
 
-  test('a base URL is distinguished from a wrong path', async () => {
+  test("the 404 page distinguishes a protocol's base URL from an unknown path", async () => {
     for (const path of ['/v1/providers/registry.example.test/', '/v1/providers']) {
       expect(await page(path), path).toContain('This path is for clients, not for browsers.')
     }
     expect(await page('/elsewhere')).toContain('Nothing is served at this path.')
   })
 
-  test('a client of the registry protocol is told its base URL', async () => {
+  test("the 404 page for a registry request shows the registry's base URL", async () => {
     const html = await page('/v1/providers/acme/widget/versions')
     expect(html).toContain(`<code>${mirror.url}v1/providers/REGISTRY/</code>`)
     expect(html).toContain('where REGISTRY is the host of the source addresses')
     expect(await page('/providers/x')).not.toContain('REGISTRY')
   })
 
-  test('refusals of what is served stay JSON for browsers too', async () => {
-    const answer = await mirror.ask('/providers/elsewhere.example/acme/widget/index.json', { headers: BROWSER })
-    expect([answer.status, answer.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
+  test('errors of protocol routes are JSON even for browsers', async () => {
+    const response = await mirror.ask('/providers/elsewhere.example/acme/widget/index.json', { headers: BROWSER })
+    expect([response.status, response.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
   })
 })
 
 describe('/ca.pem', () => {
-  test('is the certificate that clients must trust, and nothing else', async () => {
-    const answer = await mirror.ask('/ca.pem')
-    expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
-    const text = answer.body.toString()
+  test("/ca.pem contains only the mirror's CA certificate, whose fingerprint is on the setup page", async () => {
+    const response = await mirror.ask('/ca.pem')
+    expect([response.status, response.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
+    const text = response.body.toString()
     expect(text).toMatch(/^-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n$/)
     const expected = await readFile(join(mirror.dataDir, 'state', 'tls', 'ca.pem'), 'utf8')
     const { fingerprint256 } = new X509Certificate(text)
@@ -137,33 +137,36 @@ describe('/ca.pem', () => {
     expect((await page()).replaceAll('<wbr>', '')).toContain(fingerprint256)
   })
 
-  test('it is absent if the mirror has no authority', async () => {
+  test('/ca.pem returns 404 if the mirror has no CA', async () => {
     await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-    const answer = await plain.ask('/ca.pem')
-    expect([answer.status, answer.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
+    const response = await plain.ask('/ca.pem')
+    expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
     expect((await plain.ask('/')).body.toString()).toContain('This address is plain http.')
   })
 })
 
 describe('/ca-bundle.pem', () => {
-  test('has the public roots and the certificate of the mirror, as the file does that every user can read', async () => {
-    const answer = await mirror.ask('/ca-bundle.pem')
-    expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
-    const text = answer.body.toString()
+  test("/ca-bundle.pem has the public roots and the mirror's CA, and matches trust/ca-bundle.pem", async () => {
+    const response = await mirror.ask('/ca-bundle.pem')
+    expect([response.status, response.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
+    const text = response.body.toString()
     expect(text).toContain(mirror.caPem.trim())
     expect(text.match(/BEGIN CERTIFICATE/g)?.length).toBeGreaterThan(50)
     expect(text).toBe(await readFile(join(mirror.dataDir, 'trust', 'ca-bundle.pem'), 'utf8'))
   })
 
-  test.runIf(runsAsRoot())('another user of the machine can read that file', async () => {
-    await chmod(mirror.folder, 0o755)
-    const nobody = { uid: 65_534, gid: 65_534, encoding: 'utf8' } as const
-    const file = join(mirror.dataDir, 'trust', 'ca-bundle.pem')
-    expect(execFileSync('cat', [file], nobody)).toContain(mirror.caPem.trim())
-    expect(spawnSync('ls', [mirror.dataDir], nobody).status).not.toBe(0)
-  })
+  test.runIf(runsAsRoot())(
+    'other local users can read trust/ca-bundle.pem, but cannot list the data directory',
+    async () => {
+      await chmod(mirror.folder, 0o755)
+      const nobody = { uid: 65_534, gid: 65_534, encoding: 'utf8' } as const
+      const file = join(mirror.dataDir, 'trust', 'ca-bundle.pem')
+      expect(execFileSync('cat', [file], nobody)).toContain(mirror.caPem.trim())
+      expect(spawnSync('ls', [mirror.dataDir], nobody).status).not.toBe(0)
+    },
+  )
 
-  test('it is absent if the mirror has no authority', async () => {
+  test('/ca-bundle.pem returns 404 if the mirror has no CA', async () => {
     await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
     expect((await plain.ask('/ca-bundle.pem')).status).toBe(404)
   })
@@ -172,18 +175,18 @@ describe('/ca-bundle.pem', () => {
 describe('/docs/', () => {
   const manual = new URL('../../../../docs/', import.meta.url)
 
-  test('every linked page is the one of the repository, with its heading', async () => {
+  test("every manual link on the setup page serves the repository's file, with a matching title", async () => {
     const links = [...(await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)">([^<]+)</g)]
     expect(links.length).toBeGreaterThan(5)
     for (const [, path = '', title = ''] of links) {
-      const answer = await mirror.ask(`/${path}`)
-      expect([answer.status, answer.headers['content-type']]).toEqual([200, 'text/plain; charset=utf-8'])
-      expect(answer.body.toString()).toBe(await readFile(new URL(path.slice('docs/'.length), manual), 'utf8'))
-      expect(answer.body.toString()).toMatch(new RegExp(`^# ${title}\n`))
+      const response = await mirror.ask(`/${path}`)
+      expect([response.status, response.headers['content-type']]).toEqual([200, 'text/plain; charset=utf-8'])
+      expect(response.body.toString()).toBe(await readFile(new URL(path.slice('docs/'.length), manual), 'utf8'))
+      expect(response.body.toString()).toMatch(new RegExp(`^# ${title}\n`))
     }
   })
 
-  test('so is everything that these pages link to', async () => {
+  test('every file that the linked manual pages refer to is served', async () => {
     const reached = new Set<string>()
     for (const [, path = ''] of (await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)"/g)) {
       const text = await readFile(new URL(path.slice('docs/'.length), manual), 'utf8')
@@ -208,7 +211,7 @@ describe('/docs/', () => {
   })
 
   test.each(['package.json', 'nothing.md', 'adr', '..%2fpackage.json', 'limits.md/', 'constructor'])(
-    '%s is not',
+    '/docs/%s is not served',
     async (name) => {
       expect((await mirror.ask(`/docs/${name}`)).status).toBeOneOf([400, 404])
     },
@@ -216,8 +219,8 @@ describe('/docs/', () => {
 })
 
 const missing = terraformAvailable() === undefined || !requires(SYSTEM_ROOTS, existsSync(SYSTEM_ROOTS))
-describe.skipIf(missing)('with the real terraform', () => {
-  test('the script for CI installs, with the certificate from /ca.pem', async () => {
+describe.skipIf(missing)("the setup page's script with the real terraform", () => {
+  test('the CI script on the setup page installs a provider, with the certificate from /ca.pem', async () => {
     const [block] = codeBlocksIn(await page()).filter(({ caption }) => caption === 'Shell, before Terraform runs')
     const lines = block?.code.trimEnd().split('\n') ?? []
     expect(lines.pop()).toBe('terraform init')

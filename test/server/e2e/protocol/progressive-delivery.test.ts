@@ -14,7 +14,7 @@ import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 const PLATFORM = 'linux_amd64'
 const HELD_BACK = 65_536
 const BYTES = 1_500_000
-/** Slow enough that a client is there before the end, on a busy machine too. */
+/** Slow enough that a client connects before the download ends, even on a busy machine. */
 const SLOWLY = { trickle: 2_000_000 }
 
 const opened = new AsyncDisposableStack()
@@ -42,7 +42,7 @@ function startProgressive(options: Partial<MirrorOptions> = {}): Promise<TestMir
   return startMirror({ origin, config: { archives: { delivery: 'progressive' }, upstream, ...config }, ...rest })
 }
 
-/** Only an origin that falls silent gets a short time limit. On a busy machine, any other could exceed it too. */
+/** Uses a short idle timeout only for an origin that stalls. On a busy machine, any origin could exceed it. */
 function startFor({ stall }: Behaviour): Promise<TestMirror> {
   return startProgressive(stall === undefined ? {} : { config: { upstream: { retries: 0, idleTimeout: '3s' } } })
 }
@@ -51,7 +51,7 @@ function open(mirror: TestMirror, options?: { bytesPerSecond: number }): Promise
   return openDownload(mirror, mirror.archivePath(provider, '1.0.0', PLATFORM), options)
 }
 
-function ask(mirror: TestMirror, headers: Record<string, string> = {}, method = 'GET') {
+function requestArchive(mirror: TestMirror, headers: Record<string, string> = {}, method = 'GET') {
   return mirror.archive(provider, '1.0.0', PLATFORM, { headers, method })
 }
 
@@ -64,44 +64,44 @@ async function assertClean(mirror: TestMirror): Promise<void> {
   await expect.poll(() => readdir(`${mirror.dataDir}/tmp`)).toEqual([])
 }
 
-describe('an archive that is handed on while it comes in', () => {
-  test('reaches any number of clients long before the origin is through, from its first byte, by one request', async () => {
+describe('progressive delivery, which streams an archive during its download', () => {
+  test('early and late clients all stream an archive from one origin download before it finishes', async () => {
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
     const early = await Promise.all(Array.from({ length: 10 }, () => open(mirror)))
     await early[0]?.until(300_000)
     expect(origin.requests.filter(({ outcome, kind }) => kind === 'archive' && outcome === 'answered')).toEqual([])
     const late = await open(mirror)
     await late.until(300_000)
-    const leaving = await open(mirror)
-    leaving.abort()
+    const aborted = await open(mirror)
+    aborted.abort()
     for (const { status, headers } of [...early, late]) {
       expect(status).toBe(200)
       expect(headers['content-length']).toBe(String(archive.body.size))
       expect(headers['cache-control']).toContain('no-transform')
-      // Nothing by which a part of it could be completed later.
+      // No header that would let a client resume the unverified download.
       expect([headers.etag, headers['accept-ranges']]).toEqual([undefined, undefined])
     }
     for (const download of [...early, late]) await assertWhole(download)
     const outcomes = [...early, late].map(({ headers }) => headers['terramirror-cache'])
     expect(outcomes.toSorted()).toEqual([...Array(10).fill('coalesced'), 'miss'])
     expect(origin.count('archive')).toBe(1)
-    const held = await ask(mirror)
-    expect([held.headers['terramirror-cache'], held.headers.etag]).toEqual(['hit', `"${archive.sha256}"`])
+    const cached = await requestArchive(mirror)
+    expect([cached.headers['terramirror-cache'], cached.headers.etag]).toEqual(['hit', `"${archive.sha256}"`])
     await assertClean(mirror)
   })
 
-  test('goes out chunked where the origin states no length, and never to a client that could not see it break off', async () => {
+  test('an archive of unknown length is streamed chunked, except to HTTP/1.0 clients', async () => {
     origin.fault({ kind: 'archive' }, { shortChunked: 1, ...SLOWLY })
     const download = await open(mirror)
     expect(download.headers['content-length']).toBeUndefined()
     expect(download.headers['transfer-encoding']).toBe('chunked')
-    const old = askByHttp10(mirror)
+    const old = requestWithHttp10(mirror)
     await assertWhole(download)
     expect(await old).toContain(`Content-Length: ${archive.body.size}\r\n`)
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('is not slowed by a client that takes nothing, nor are the others, and that client gets all of it in the end', async () => {
+  test('a stalled client does not slow the download or other clients, and gets the whole archive later', async () => {
     const publication = { provider, version: '2.0.0', platforms: [PLATFORM], archiveBytes: 30_000_000 }
     const large = (await origin.publish(publication)).package(PLATFORM)
     origin.fault({ kind: 'archive', version: '2.0.0' }, { trickle: 60_000_000 })
@@ -114,24 +114,24 @@ describe('an archive that is handed on while it comes in', () => {
     await assertWhole(stalled, large)
   })
 
-  test('is fetched to its end when its only client leaves', async () => {
+  test('a streamed download is completed even if its only client disconnects', async () => {
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
     const download = await open(mirror)
     await download.until(100_000)
     download.abort()
     await origin.until(() => origin.requests.some(({ kind, outcome }) => kind === 'archive' && outcome === 'answered'))
-    expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
+    expect(sha256((await requestArchive(mirror)).body)).toBe(archive.sha256)
     expect([origin.count('archive'), origin.aborted]).toEqual([1, 0])
   })
 
-  test('is resumed at the origin without any client noticing', async () => {
+  test('an interrupted origin download is resumed without the streaming client noticing', async () => {
     await using mirror = await startProgressive({ config: { upstream: { retries: 2 } } })
     origin.fault({ kind: 'archive', times: 1 }, { torn: 0.5, ...SLOWLY })
     await assertWhole(await open(mirror))
     expect(origin.count('archive')).toBe(2)
   })
 
-  test('outlasts a restart of the origin that takes longer than the pauses between all retries', async () => {
+  test('a streamed download survives an origin restart that takes longer than all retry delays', async () => {
     await using mirror = await startProgressive({ config: { upstream: { retries: 3 } } })
     origin.fault({ kind: 'archive', times: 1 }, { stall: 0.6 })
     const download = await open(mirror)
@@ -142,45 +142,45 @@ describe('an archive that is handed on while it comes in', () => {
     await assertWhole(download)
   })
 
-  test('HEAD begins its download and does not wait; a range waits until it is verified', async () => {
+  test('HEAD starts a download without waiting, and a range request waits until the archive is verified', async () => {
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
-    const head = await ask(mirror, {}, 'HEAD')
+    const head = await requestArchive(mirror, {}, 'HEAD')
     expect([head.status, head.headers['content-length'], head.headers['accept-ranges']]).toEqual([
       200,
       undefined,
       undefined,
     ])
-    const range = await ask(mirror, { range: 'bytes=0-99' })
+    const range = await requestArchive(mirror, { range: 'bytes=0-99' })
     expect([range.status, range.headers.etag]).toEqual([206, `"${archive.sha256}"`])
     expect(range.body.equals((await archive.bytes()).subarray(0, 100))).toBe(true)
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('HEAD tells no validator of it, by which the rest could be put behind a part of wrong bytes', async () => {
+  test('HEAD returns no ETag for an unverified archive, so that a corrupt download cannot be resumed', async () => {
     const fault = origin.fault({ kind: 'archive' }, { wrongBytes: true, ...SLOWLY })
-    const head = await ask(mirror, {}, 'HEAD')
+    const head = await requestArchive(mirror, {}, 'HEAD')
     const download = await open(mirror)
     const { bytes, complete } = await download.end
     expect(complete).toBe(false)
     fault.clear()
     const validator = head.headers.etag === undefined ? undefined : { 'if-range': head.headers.etag }
-    const rest = await ask(mirror, { range: `bytes=${bytes}-`, ...validator })
+    const rest = await requestArchive(mirror, { range: `bytes=${bytes}-`, ...validator })
     expect([rest.status, sha256(rest.body)]).toEqual([200, archive.sha256])
     expect(head.headers.etag).toBeUndefined()
-    expect((await ask(mirror, {}, 'HEAD')).headers.etag).toBe(`"${archive.sha256}"`)
+    expect((await requestArchive(mirror, {}, 'HEAD')).headers.etag).toBe(`"${archive.sha256}"`)
   })
 
-  test('a range that could be put behind an unverified part is served only by its validator', async () => {
-    await ask(mirror)
+  test('a range that could continue an unverified download is served only with a matching If-Range', async () => {
+    await requestArchive(mirror)
     const rest = `bytes=${BYTES / 2}-`
-    expect((await ask(mirror, { range: rest })).status).toBe(200)
-    expect((await ask(mirror, { range: rest, 'if-range': `"${archive.sha256}"` })).status).toBe(206)
-    expect((await ask(mirror, { range: 'bytes=0-' })).status).toBe(206)
+    expect((await requestArchive(mirror, { range: rest })).status).toBe(200)
+    expect((await requestArchive(mirror, { range: rest, 'if-range': `"${archive.sha256}"` })).status).toBe(206)
+    expect((await requestArchive(mirror, { range: 'bytes=0-' })).status).toBe(206)
   })
 })
 
-/** The head of the answer to a client of the last century. */
-function askByHttp10(mirror: TestMirror): Promise<string> {
+/** Returns the response headers that an HTTP/1.0 client gets. */
+function requestWithHttp10(mirror: TestMirror): Promise<string> {
   const { port } = new URL(mirror.url)
   const socket = connect({ host: '127.0.0.1', port: Number(port), servername: 'localhost', ca: mirror.caPem })
   socket.write(`GET ${mirror.archivePath(provider, '1.0.0', PLATFORM)} HTTP/1.0\r\n\r\n`)
@@ -194,65 +194,68 @@ function askByHttp10(mirror: TestMirror): Promise<string> {
   })
 }
 
-describe('a download that fails after its first bytes were handed out', () => {
-  const behaviours: [string, Behaviour, string][] = [
+describe('a download that fails after streaming has begun', () => {
+  const behaviors: [string, Behaviour, string][] = [
     ['has wrong bytes', { wrongBytes: true }, 'CHECKSUM_MISMATCH'],
     ['has wrong bytes and no length', { wrongBytes: true, shortChunked: 1 }, 'CHECKSUM_MISMATCH'],
-    ['ends early and clean', { shortChunked: 0.9 }, 'CHECKSUM_MISMATCH'],
+    ['is silently truncated', { shortChunked: 0.9 }, 'CHECKSUM_MISMATCH'],
     ['breaks off', { torn: 0.9 }, 'UPSTREAM_UNREACHABLE'],
-    ['falls silent', { stall: 0.9 }, 'UPSTREAM_TIMEOUT'],
+    ['stalls', { stall: 0.9 }, 'UPSTREAM_TIMEOUT'],
   ]
-  test.each(behaviours)(
-    'tears every client off if it %s; after a refresh, the next request starts again',
-    async (_, behaviour, code) => {
-      await using mirror = await startFor(behaviour)
-      const fault = origin.fault({ kind: 'archive' }, { ...SLOWLY, ...behaviour })
+  test.each(behaviors)(
+    'all streaming clients are disconnected if the download %s, and a request after a refresh succeeds',
+    async (_, behavior, code) => {
+      await using mirror = await startFor(behavior)
+      const fault = origin.fault({ kind: 'archive' }, { ...SLOWLY, ...behavior })
       const downloads = await Promise.all([open(mirror), open(mirror, { bytesPerSecond: 400_000 }), open(mirror)])
-      await assertTorn(downloads)
+      await assertAborted(downloads)
       await assertClean(mirror)
-      await expect.poll(() => tornLines(mirror)).toEqual([code, code, code])
+      await expect.poll(() => loggedAbortCodes(mirror)).toEqual([code, code, code])
       fault.clear()
       await refreshVersion(mirror, `registry.example.test/${provider}`, '1.0.0')
-      expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
+      expect(sha256((await requestArchive(mirror)).body)).toBe(archive.sha256)
     },
   )
 
-  test('tears them off if the origin changes the bytes in mid-transfer, and what it then sends is served', async () => {
+  test("a streaming client is disconnected if the origin's bytes change on retry, and the next request succeeds", async () => {
     await using mirror = await startProgressive({ config: { upstream: { retries: 2 } } })
     origin.fault({ kind: 'archive' }, { ignoreRange: true })
     origin.fault({ kind: 'archive', times: 1 }, { torn: 0.7, wrongBytes: true, ignoreRange: true, ...SLOWLY })
     const torn = await open(mirror)
-    await assertTorn([torn])
-    expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
+    await assertAborted([torn])
+    expect(sha256((await requestArchive(mirror)).body)).toBe(archive.sha256)
     expect(origin.count('archive')).toBe(2)
-    expect(await tornLines(mirror)).toEqual(['UPSTREAM_INVALID'])
+    expect(await loggedAbortCodes(mirror)).toEqual(['UPSTREAM_INVALID'])
     await assertClean(mirror)
   })
 
-  test.each<Place>(['append', 'commit'])('tears them off if the disk is full at %s', async (place) => {
-    const disk = new FullDisk(place)
-    await using mirror = await startProgressive({ wrapBlobs: (blobs) => disk.wrap(blobs) })
-    origin.fault({ kind: 'archive' }, { ...SLOWLY })
-    disk.full = true
-    await assertTorn([await open(mirror), await open(mirror)])
-    await assertClean(mirror)
-    disk.full = false
-    expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
-  })
+  test.each<Place>(['append', 'commit'])(
+    'streaming clients are disconnected if the disk is full at %s',
+    async (step) => {
+      const disk = new FullDisk(step)
+      await using mirror = await startProgressive({ wrapBlobs: (blobs) => disk.wrap(blobs) })
+      origin.fault({ kind: 'archive' }, { ...SLOWLY })
+      disk.full = true
+      await assertAborted([await open(mirror), await open(mirror)])
+      await assertClean(mirror)
+      disk.full = false
+      expect(sha256((await requestArchive(mirror)).body)).toBe(archive.sha256)
+    },
+  )
 
-  test('a client that retries at once gets a new download, however slow the cleanup of the failed one is', async () => {
+  test('an immediate retry gets a new download, even while the failed download is still being cleaned up', async () => {
     const disk = new FullDisk('append')
     await using mirror = await startProgressive({
       wrapBlobs: (blobs) => ({ ...disk.wrap(blobs), delete: (digest) => delay(300).then(() => blobs.delete(digest)) }),
     })
     origin.fault({ kind: 'archive', times: 1 }, { ...SLOWLY })
     disk.full = true
-    await assertTorn([await open(mirror)])
+    await assertAborted([await open(mirror)])
     disk.full = false
     await assertWhole(await open(mirror))
   })
 
-  async function assertTorn(downloads: readonly Download[]): Promise<void> {
+  async function assertAborted(downloads: readonly Download[]): Promise<void> {
     for (const { status, end } of downloads) {
       expect(status).toBe(200)
       const { complete, bytes } = await end
@@ -261,32 +264,32 @@ describe('a download that fails after its first bytes were handed out', () => {
     }
   }
 
-  function tornLines(mirror: TestMirror): unknown[] {
+  function loggedAbortCodes(mirror: TestMirror): unknown[] {
     return mirror.logLines
       .filter(({ msg, aborted, err }) => msg === 'request' && aborted === true && err !== undefined)
       .map(({ err }) => (err as { code: string }).code)
   }
 })
 
-describe('before the first byte is handed out a failure is a status, as in verified delivery', () => {
+describe('a download that fails before streaming begins', () => {
   test.each<[string, Behaviour, number]>([
-    ['an error of the origin', { status: 500 }, 502],
-    ['a body that breaks off at once', { torn: 0.01 }, 502],
-    ['silence', { stall: 0.01 }, 504],
-  ])('%s', async (_, behaviour, status) => {
-    await using mirror = await startFor(behaviour)
-    origin.fault({ kind: 'archive' }, behaviour)
-    expect((await ask(mirror)).status).toBe(status)
+    ['an origin error', { status: 500 }, 502],
+    ['a broken connection', { torn: 0.01 }, 502],
+    ['a stall', { stall: 0.01 }, 504],
+  ])('%s before streaming begins returns an error status', async (_, behavior, status) => {
+    await using mirror = await startFor(behavior)
+    origin.fault({ kind: 'archive' }, behavior)
+    expect((await requestArchive(mirror)).status).toBe(status)
   })
 
-  test('wrong bytes of an archive that is not larger than the part that is delivered last', async () => {
+  test('a corrupt archive that is smaller than the withheld tail returns CHECKSUM_MISMATCH', async () => {
     await origin.publish({ provider: 'acme/small', version: '1.0.0', archiveBytes: 40_000 })
     origin.fault({ kind: 'archive' }, { wrongBytes: true })
     expect((await mirror.archive('acme/small', '1.0.0', PLATFORM)).json().code).toBe('CHECKSUM_MISMATCH')
   })
 })
 
-test('an archive that nobody signed is not handed on before it is judged as a whole', async () => {
+test('an unsigned archive is not streamed before it is completely downloaded and checked', async () => {
   const publication = { provider: 'acme/unsigned', version: '1.0.0', platforms: [PLATFORM], archiveBytes: BYTES }
   await origin.publish({ ...publication, key: null })
   await using mirror = await startProgressive({
@@ -294,7 +297,7 @@ test('an archive that nobody signed is not handed on before it is judged as a wh
   })
   origin.fault({ kind: 'archive' }, { ...SLOWLY })
   const download = await openDownload(mirror, mirror.archivePath('acme/unsigned', '1.0.0', PLATFORM))
-  // Its head comes when the origin is through.
+  // The response headers arrive only after the origin has finished.
   expect(origin.requests.some(({ kind, outcome }) => kind === 'archive' && outcome === 'answered')).toBe(true)
   expect(download.headers.etag).toBeDefined()
   expect((await download.end).complete).toBe(true)

@@ -13,22 +13,22 @@ const PLATFORM = 'linux_amd64'
 const YEAR = 365 * 24 * 3_600_000
 
 let origin: TestOrigin
-let folder: string
+let directory: string
 let release: Release
 let clock: TestClock
 let mirror: TestMirror
 
-/** Warms a folder online: one archive of one version, and evidence, but no archive, of another. Then seals it. */
+/** Caches one archive of one version, and only the checksums and signature of another. Then restarts sealed. */
 beforeAll(async () => {
   origin = await startOrigin()
-  folder = await mkdtemp(join(tmpdir(), 'test-sealed-'))
+  directory = await mkdtemp(join(tmpdir(), 'test-sealed-'))
   release = await origin.publish({ provider: CACHED, version: '1.0.0' })
   await origin.publish({ provider: CACHED, version: '1.1.0' })
   await origin.publish({ provider: CACHED, version: '1.2.0' })
   await origin.publish({ provider: 'acme/listed', version: '1.0.0' })
   {
-    await using online = await startMirror({ origin, folder })
-    for (const answer of [
+    await using online = await startMirror({ origin, folder: directory })
+    for (const response of [
       await online.index(CACHED),
       await online.index('acme/listed'),
       await online.index('acme/nothing'),
@@ -36,50 +36,50 @@ beforeAll(async () => {
       await online.version(CACHED, '1.1.0'),
       await online.archive(CACHED, '1.0.0', PLATFORM),
     ]) {
-      expect([200, 404]).toContain(answer.status)
+      expect([200, 404]).toContain(response.status)
     }
   }
   clock = new TestClock()
-  mirror = await startMirror({ origin, folder, now: clock.now, config: { mode: 'sealed' } })
+  mirror = await startMirror({ origin, folder: directory, now: clock.now, config: { mode: 'sealed' } })
 })
 beforeEach(() => origin.reset())
 afterAll(async () => {
   await mirror[Symbol.asyncDispose]()
   await origin[Symbol.asyncDispose]()
-  await rm(folder, { recursive: true, force: true })
+  await rm(directory, { recursive: true, force: true })
 })
 
-/** Nobody was called, not even to hang up at once. */
-async function expectSilence(asked: () => Promise<void>): Promise<void> {
-  await asked()
+/** Runs `check` now and a year later, and expects no connection to the origin. */
+async function expectNoOriginTraffic(check: () => Promise<void>): Promise<void> {
+  await check()
   clock.advance(YEAR)
-  await asked()
+  await check()
   expect(origin.connections).toBe(0)
 }
 
-function expectNotCached(answer: Answer): void {
-  expect([answer.status, answer.json().code]).toEqual([404, 'NOT_CACHED'])
-  expect(answer.json().error).toMatch(/sealed.*warm/)
+function expectNotCached(response: Answer): void {
+  expect([response.status, response.json().code]).toEqual([404, 'NOT_CACHED'])
+  expect(response.json().error).toMatch(/sealed.*warm/)
 }
 
-describe('sealed, over a warmed folder: nothing goes out', () => {
-  test('the list has what can be installed, and nothing else', () =>
-    expectSilence(async () => {
+describe('a sealed mirror, which never contacts an origin', () => {
+  test('a sealed mirror lists only the versions that have a cached archive', () =>
+    expectNoOriginTraffic(async () => {
       const index = await mirror.index(CACHED)
       expect([index.status, index.json()]).toEqual([200, { versions: { '1.0.0': {} } }])
       expect(index.headers['terramirror-cache']).toBe('hit')
     }))
 
-  test('the document has the cached platforms, and nothing else', () =>
-    expectSilence(async () => {
-      const document = await mirror.version(CACHED, '1.0.0')
-      expect(document.status).toBe(200)
-      expect(Object.keys(document.json().archives)).toEqual([PLATFORM])
-      expect(document.json().archives[PLATFORM].hashes[0]).toBe(`zh:${release.package(PLATFORM).sha256}`)
+  test('a sealed mirror lists only the cached platforms in VERSION.json', () =>
+    expectNoOriginTraffic(async () => {
+      const metadata = await mirror.version(CACHED, '1.0.0')
+      expect(metadata.status).toBe(200)
+      expect(Object.keys(metadata.json().archives)).toEqual([PLATFORM])
+      expect(metadata.json().archives[PLATFORM].hashes[0]).toBe(`zh:${release.package(PLATFORM).sha256}`)
     }))
 
-  test('a cached archive is served, by GET, HEAD and range', () =>
-    expectSilence(async () => {
+  test('a sealed mirror serves a cached archive for GET, HEAD and range requests', () =>
+    expectNoOriginTraffic(async () => {
       const bytes = await release.package(PLATFORM).bytes()
       expect((await mirror.archive(CACHED, '1.0.0', PLATFORM)).body.equals(bytes)).toBe(true)
       const head = await mirror.archive(CACHED, '1.0.0', PLATFORM, { method: 'HEAD' })
@@ -88,14 +88,14 @@ describe('sealed, over a warmed folder: nothing goes out', () => {
       expect([range.status, range.body.length]).toEqual([206, 10])
     }))
 
-  test('what is not cached is 404, an empty document, 404 with what to do', () =>
-    expectSilence(async () => {
+  test('a sealed mirror returns 404 with a remedy, or an empty VERSION.json, for anything uncached', () =>
+    expectNoOriginTraffic(async () => {
       for (const provider of ['acme/listed', 'acme/nothing', 'acme/unknown', 'other.example.test/acme/widget']) {
         expectNotCached(await mirror.index(provider))
         expect((await mirror.version(provider, '1.0.0')).body.toString()).toBe('{"archives":{}}')
         expectNotCached(await mirror.archive(provider, '1.0.0', PLATFORM))
       }
-      // A version of which only the evidence is cached, one that was only listed, and one that does not exist.
+      // A version with only its checksums cached, a version that was only listed, and one that does not exist.
       for (const version of ['1.1.0', '1.2.0', '9.9.9']) {
         expect((await mirror.version(CACHED, version)).body.toString()).toBe('{"archives":{}}')
         expectNotCached(await mirror.archive(CACHED, version, PLATFORM))
@@ -104,38 +104,38 @@ describe('sealed, over a warmed folder: nothing goes out', () => {
       expect((await mirror.archive(CACHED, '1.0.0', 'darwin_arm64', { method: 'HEAD' })).status).toBe(404)
     }))
 
-  test('what is not served at all is refused as ever', () =>
-    expectSilence(async () => {
+  test('a sealed mirror rejects invalid origins, routes and methods as an online mirror does', () =>
+    expectNoOriginTraffic(async () => {
       expect((await mirror.index('elsewhere.example/acme/widget')).json().code).toBe('ORIGIN_NOT_ALLOWED')
       expect((await mirror.index('127.0.0.1/acme/widget')).status).toBe(400)
       expect((await mirror.ask('/v1/providers/acme/widget/versions')).json().code).toBe('ROUTE_NOT_FOUND')
       expect((await mirror.ask('/healthz', { method: 'POST' })).status).toBe(405)
     }))
 
-  test('health and metrics are those of any mirror', () =>
-    expectSilence(async () => {
+  test('a sealed mirror reports healthy and ready, with no origin requests in its metrics', () =>
+    expectNoOriginTraffic(async () => {
       expect((await mirror.ask('/healthz')).status).toBe(200)
       expect((await mirror.ask('/readyz')).json()).toEqual({ status: 'ready' })
       expect(await mirror.metrics()).not.toContain('terramirror_upstream_requests_total{')
     }))
 
-  test('two hundred clients at once', () =>
-    expectSilence(async () => {
-      const answers = Array.from({ length: 100 }, () => mirror.archive(CACHED, '1.0.0', PLATFORM))
+  test('a sealed mirror handles two hundred concurrent requests', () =>
+    expectNoOriginTraffic(async () => {
+      const responses = Array.from({ length: 100 }, () => mirror.archive(CACHED, '1.0.0', PLATFORM))
       const missing = Array.from({ length: 100 }, (_, each) => mirror.index(`acme/unknown${each}`))
-      expect(new Set((await Promise.all(answers)).map(({ status }) => status))).toEqual(new Set([200]))
+      expect(new Set((await Promise.all(responses)).map(({ status }) => status))).toEqual(new Set([200]))
       expect(new Set((await Promise.all(missing)).map(({ status }) => status))).toEqual(new Set([404]))
     }))
 
-  test('a restart', () =>
-    expectSilence(async () => {
+  test('a sealed mirror serves its cache after a restart', () =>
+    expectNoOriginTraffic(async () => {
       await mirror.restart()
       expect((await mirror.index(CACHED)).json()).toEqual({ versions: { '1.0.0': {} } })
       expect((await mirror.archive(CACHED, '1.0.0', PLATFORM)).status).toBe(200)
     }))
 })
 
-test('an origin that is no name at all is never looked up: sealed mode needs no DNS', async () => {
+test('a sealed mirror performs no DNS lookups for its origins', async () => {
   await using own = await startMirror({
     origin,
     config: { mode: 'sealed', origins: { 'no-such-name.invalid': {}, '*.invalid': {} } },
@@ -148,7 +148,7 @@ test('an origin that is no name at all is never looked up: sealed mode needs no 
   expect(started).not.toContain('GETADDRINFOREQWRAP')
 })
 
-test('a folder that was sealed can be opened again, and catches up', async () => {
+test('a sealed data directory can go online again, and then serves new versions', async () => {
   const copy = await mkdtemp(join(tmpdir(), 'test-reopened-'))
   try {
     {

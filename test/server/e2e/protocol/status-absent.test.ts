@@ -4,7 +4,7 @@ import type { Behaviour } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { expectAnswers } from '../../../fixtures/status-answers.ts'
 
-/* Statuses of answers about what does not exist, and from origins that cannot say. */
+/** Status codes for items that do not exist, and for origins that fail. */
 
 const opened = new AsyncDisposableStack()
 let origin: TestOrigin
@@ -16,21 +16,24 @@ beforeAll(async () => {
 })
 afterAll(() => opened.disposeAsync())
 
-describe('what we do not serve is absent, without asking anybody', () => {
+describe('addresses that the mirror does not serve', () => {
   const rows: [string, string, number][] = [
     ['an origin that is not allowed', 'elsewhere.example/acme/widget', 404],
     ['an allowed name on another port', 'registry.example.test:8443/acme/widget', 404],
-    ['a namespace outside the grammar', 'registry.example.test/ac--me/widget', 404],
-    ['a type outside the grammar', 'registry.example.test/acme/-widget', 404],
+    ['an invalid namespace', 'registry.example.test/ac--me/widget', 404],
+    ['an invalid provider type', 'registry.example.test/acme/-widget', 404],
     ['the legacy namespace', 'registry.example.test/-/widget', 404],
   ]
-  test.each(rows)('%s: 404, an empty document, 404', async (_situation, provider, index) => {
-    origin.reset()
-    await expectAnswers(mirror, { provider }, { index, version: 'empty', archive: 404 })
-    expect([origin.connections, origin.requests]).toEqual([0, []])
-  })
+  test.each(rows)(
+    '%s returns 404 or an empty VERSION.json, without contacting the origin',
+    async (_situation, provider, index) => {
+      origin.reset()
+      await expectAnswers(mirror, { provider }, { index, version: 'empty', archive: 404 })
+      expect([origin.connections, origin.requests]).toEqual([0, []])
+    },
+  )
 
-  test('a version or platform outside the grammar: an empty document, 404', async () => {
+  test('an invalid version or platform returns 404 or an empty VERSION.json', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await expectAnswers(mirror, { version: 'latest' }, { index: 200, version: 'empty', archive: 404 })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux')).json().code).toBe('INVALID_ADDRESS')
@@ -38,82 +41,82 @@ describe('what we do not serve is absent, without asking anybody', () => {
   })
 })
 
-describe('absence is what the origin says', () => {
-  test('a provider that the origin does not have: 404, an empty document, 404', async () => {
-    const asked = { provider: 'acme/nothing' }
-    await expectAnswers(mirror, asked, { index: 404, version: 'empty', archive: 404, code: 'PROVIDER_NOT_FOUND' })
-    const remembered = await mirror.index('acme/nothing')
-    expect(remembered.json()).toMatchObject({ code: 'PROVIDER_NOT_FOUND', upstream_status: 404 })
-    expect(remembered.headers['terramirror-cache']).toBe('negative')
+describe('items that the origin reports as missing', () => {
+  test('a provider that the origin lacks returns PROVIDER_NOT_FOUND, and that result is cached', async () => {
+    const requested = { provider: 'acme/nothing' }
+    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'PROVIDER_NOT_FOUND' })
+    const cached = await mirror.index('acme/nothing')
+    expect(cached.json()).toMatchObject({ code: 'PROVIDER_NOT_FOUND', upstream_status: 404 })
+    expect(cached.headers['terramirror-cache']).toBe('negative')
     expect(origin.count('versions acme/nothing')).toBe(1)
   })
 
-  test('a host without any Terraform service: 404, an empty document, 404', async () => {
+  test('a host without service discovery returns 404 with NO_PROVIDER_SERVICE', async () => {
     using _fault = origin.fault({ kind: 'discovery', host: 'other.example.test' }, { status: 404 })
-    const asked = { provider: 'other.example.test/acme/widget' }
-    await expectAnswers(mirror, asked, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
+    const requested = { provider: 'other.example.test/acme/widget' }
+    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
   })
 
-  test('a host that offers modules only: 404, an empty document, 404', async () => {
+  test('a host that offers only modules returns 404 with NO_PROVIDER_SERVICE', async () => {
     using _fault = origin.fault(
       { kind: 'discovery', host: 'cdn.example.test' },
       { body: '{"modules.v1":"/m/"}', contentType: 'application/json' },
     )
-    const asked = { provider: 'cdn.example.test/acme/widget' }
-    await expectAnswers(mirror, asked, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
+    const requested = { provider: 'cdn.example.test/acme/widget' }
+    await expectAnswers(mirror, requested, { index: 404, version: 'empty', archive: 404, code: 'NO_PROVIDER_SERVICE' })
   })
 
-  test('a version that a fresh list does not have, after one refresh: an empty document, 404', async () => {
+  test('an unlisted version returns VERSION_NOT_FOUND after one refresh of the version list', async () => {
     await origin.publish({ provider: 'acme/gear', version: '1.0.0' })
     await mirror.index('acme/gear')
-    const asked = { provider: 'acme/gear', version: '9.9.9' }
-    await expectAnswers(mirror, asked, { index: 200, version: 'empty', archive: 404, code: 'VERSION_NOT_FOUND' })
+    const requested = { provider: 'acme/gear', version: '9.9.9' }
+    await expectAnswers(mirror, requested, { index: 200, version: 'empty', archive: 404, code: 'VERSION_NOT_FOUND' })
     expect(origin.count('versions acme/gear')).toBe(2)
   })
 
-  test('a platform that is not published: left out, 404', async () => {
+  test('an unpublished platform returns 404 with PLATFORM_NOT_FOUND', async () => {
     await origin.publish({ provider: 'acme/cog', version: '1.0.0', platforms: ['linux_amd64'] })
-    const asked = { provider: 'acme/cog', platform: 'windows_arm64' }
+    const requested = { provider: 'acme/cog', platform: 'windows_arm64' }
     const code = 'PLATFORM_NOT_FOUND'
-    await expectAnswers(mirror, asked, { index: 200, version: 200, download: 404, archive: 404, code })
+    await expectAnswers(mirror, requested, { index: 200, version: 200, download: 404, archive: 404, code })
   })
 })
 
 /** Makes the version list of a new provider fail. */
 async function expectOutage(
   { origin, mirror }: { origin: TestOrigin; mirror: TestMirror },
-  behaviour: Behaviour,
+  behavior: Behaviour,
   status: number,
   code?: string,
 ): Promise<void> {
   const provider = origin.unusedProvider()
   await origin.publish({ provider, version: '1.0.0' })
-  origin.fault({ kind: 'versions', provider }, behaviour)
+  origin.fault({ kind: 'versions', provider }, behavior)
   const expected = { index: status, version: status, archive: status, ...(code === undefined ? {} : { code }) }
   await expectAnswers(mirror, { provider }, expected)
-  const statusOfOrigin = behaviour.status
+  const statusOfOrigin = behavior.status
   if (statusOfOrigin === undefined) return
   const { upstream_status, upstream_url } = (await mirror.index(provider)).json()
   expect(upstream_status).toBe(statusOfOrigin)
   expect(upstream_url).toBe(`https://registry.example.test/v1/providers/${provider}/versions`)
 }
 
-// Most of the time is spent waiting for retries and deadlines, so the tests wait together.
-describe.concurrent('an outage is never reported as absence: with nothing cached', () => {
+// These tests mostly wait for retries and deadlines, so they run concurrently.
+describe.concurrent('an origin outage with an empty cache', () => {
   // A rate limit applies to the whole host.
   test.each<[string, Behaviour]>([
-    ['429 with a long pause', { status: 429, headers: { 'retry-after': '30' } }],
+    ['429 with a long Retry-After', { status: 429, headers: { 'retry-after': '30' } }],
     [
-      '403 with an exhausted limit',
+      '403 with an exhausted rate limit',
       { status: 403, headers: { 'x-ratelimit-remaining': '0', 'x-ratelimit-reset': '30' } },
     ],
-  ])('%s', async (_situation, behaviour) => {
+  ])("an origin's %s returns 503, not 404", async (_situation, behavior) => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin })
-    await expectOutage({ origin, mirror }, behaviour, 503, 'UPSTREAM_RATE_LIMITED')
+    await expectOutage({ origin, mirror }, behavior, 503, 'UPSTREAM_RATE_LIMITED')
   })
 
-  test('silence: 504, without waiting for the request to the origin to time out', async () => {
+  test('an unresponsive origin returns 504 before the origin request times out', async () => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin })
     origin.fault({}, { hang: true })
@@ -127,13 +130,16 @@ describe.concurrent('an outage is never reported as absence: with nothing cached
     ['a web page', { body: '<html/>', contentType: 'text/html' }, 502],
     ['429', { status: 429, headers: { 'retry-after': '30' } }, 503],
   ]
-  test.each(discoveryRows)('service discovery gives %s', async (_situation, behaviour, status) => {
-    await using origin = await startOrigin()
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'discovery' }, behaviour)
-    await expectAnswers(mirror, {}, { index: status, version: status, archive: status })
-  })
+  test.each(discoveryRows)(
+    'service discovery that returns %s is reported as an outage, not as 404',
+    async (_situation, behavior, status) => {
+      await using origin = await startOrigin()
+      await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+      await using mirror = await startMirror({ origin })
+      origin.fault({ kind: 'discovery' }, behavior)
+      await expectAnswers(mirror, {}, { index: status, version: status, archive: status })
+    },
+  )
 
   const rows: [string, Behaviour, number, string?][] = [
     ['500 for everything', { status: 500 }, 502, 'UPSTREAM_STATUS'],
@@ -144,15 +150,15 @@ describe.concurrent('an outage is never reported as absence: with nothing cached
     ['broken connections', { drop: true }, 502, 'UPSTREAM_UNREACHABLE'],
     ['a web page', { body: '<html>Welcome</html>', contentType: 'text/html' }, 502],
     ['something that is not JSON', { body: 'it works!', contentType: 'application/json' }, 502],
-    ['JSON that is no list', { body: '[]', contentType: 'application/json' }, 502],
+    ['JSON that is not a version list', { body: '[]', contentType: 'application/json' }, 502],
     ['a body that ends early', { torn: 0.5 }, 502],
-    ['a redirect in a circle', { redirect: ({ url }) => url }, 502],
+    ['a redirect loop', { redirect: ({ url }) => url }, 502],
   ]
-  test.each(rows)('%s', (_situation, behaviour, status, code) =>
-    expectOutage({ origin, mirror }, behaviour, status, code),
+  test.each(rows)('an origin that responds with %s causes a 502, not a 404', (_situation, behavior, status, code) =>
+    expectOutage({ origin, mirror }, behavior, status, code),
   )
 
-  test('nobody listens', async () => {
+  test('an origin that refuses connections causes a 502, not a 404', async () => {
     await using lost = await startOrigin()
     await using mirror = await startMirror({ origin: lost })
     await lost.stop()
@@ -161,8 +167,8 @@ describe.concurrent('an outage is never reported as absence: with nothing cached
   })
 })
 
-// Not beside other tests: the last retry comes shortly before the deadline.
-test('429 without a word is 503 when the time of the request is used up', async () => {
+// Not concurrent, because the last retry comes shortly before the deadline.
+test("a persistent 429 without Retry-After returns 503 at the request's deadline", async () => {
   await using origin = await startOrigin()
   await using mirror = await startMirror({ origin })
   await expectOutage({ origin, mirror }, { status: 429 }, 503, 'UPSTREAM_RATE_LIMITED')

@@ -17,9 +17,9 @@ import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts
 import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
-/*
- * What other mirrors fell for (code-anchors, sections 4 to 12, and field reports), each as a promise of ours. Most have
- * more tests where they belong; here is the whole list, and each trap varied once from the letter of its report.
+/**
+ * Bugs that other mirrors have had (code-anchors, sections 4 to 12, and field reports). Most have more tests elsewhere.
+ * This file has the whole list, and tests each bug with one variation from its original report.
  */
 
 const MINUTE = 60_000
@@ -38,23 +38,23 @@ beforeAll(async () => {
 beforeEach(() => origin.reset())
 afterAll(() => opened.disposeAsync())
 
-function jsonAnswer(document: unknown): Behaviour {
+function jsonResponse(document: unknown): Behaviour {
   return { status: 200, contentType: 'application/json', body: JSON.stringify(document) }
 }
 
 async function listed(mirror: TestMirror, provider: string): Promise<string[]> {
-  const answer = await mirror.index(provider)
-  expect(answer.status, answer.body.toString()).toBe(200)
-  return Object.keys(answer.json().versions)
+  const response = await mirror.index(provider)
+  expect(response.status, response.body.toString()).toBe(200)
+  return Object.keys(response.json().versions)
 }
 
-describe('an archive goes by the name that its origin gives it, never by a derived one', () => {
+describe('archive file names', () => {
   const names: [string, string, (platform: string) => string][] = [
     ['acme/widget', '1.2.0', (platform) => `terraform-provider-other_v1.2.0_${platform}.zip`],
     ['acme/google-beta', '2.0.0-rc.1', (platform) => `2.0.0+rc-1.${platform}.archive`],
   ]
   test.each(names)(
-    '%s %s, though the sums have a line for the derived name, and the URL ends in another',
+    '%s %s is verified by the file name in its metadata, not by the conventional name or the URL',
     async (provider, version, filename) => {
       const derived = `${'b'.repeat(64)}  terraform-provider-${provider.split('/')[1]}_${version}_linux_amd64.zip\n`
       const release = await origin.publish({
@@ -71,7 +71,7 @@ describe('an archive goes by the name that its origin gives it, never by a deriv
   )
 })
 
-describe('every key is tried with every signature, each with the whole input', () => {
+describe('multiple keys and signatures', () => {
   let keys: Record<'own' | 'second' | 'stranger', OriginKey>
   beforeAll(async () => {
     const [own, second, stranger] = await Promise.all([createOriginKey(), createOriginKey(), createOriginKey()])
@@ -89,7 +89,7 @@ describe('every key is tried with every signature, each with the whole input', (
       ['second', 'own'],
     ],
   ]
-  test.each(orders)('signed by %j, listed are %j', async (signers, names) => {
+  test.each(orders)('a release signed by %j verifies if the listed keys are %j', async (signers, names) => {
     const provider = `keys/${[...signers, 'of', ...names].join('-')}`
     const [key, listedKeys] = [signers, names].map((some) => some.map((name) => keys[name]))
     const release = await origin.publish({ provider, version: '1.0.0', key: key ?? null, listedKeys: listedKeys ?? [] })
@@ -97,25 +97,28 @@ describe('every key is tried with every signature, each with the whole input', (
   })
 })
 
-describe('a file that has its size before its bytes is not taken as complete', () => {
+describe('incomplete archive files', () => {
   const contents: [string, (bytes: Buffer) => Buffer][] = [
-    ['all of it is still empty', (bytes) => Buffer.alloc(bytes.length)],
-    ['its second half is', (bytes) => Buffer.concat([bytes.subarray(0, bytes.length / 2)], bytes.length)],
+    ['all of it is zeros', (bytes) => Buffer.alloc(bytes.length)],
+    ['its second half is zeros', (bytes) => Buffer.concat([bytes.subarray(0, bytes.length / 2)], bytes.length)],
   ]
-  test.each(contents)('%s: it is found at the first use and fetched again', async (_what, spoil) => {
-    const archive = await publishArchive(origin)
-    await using mirror = await startWarmMirror({ origin }, archive)
-    const file = blobFile(mirror, archive.sha256)
-    const spoilt = spoil(await readFile(file))
-    expect(spoilt).toHaveLength(archive.body.size)
-    await rm(file)
-    await writeFile(file, spoilt)
-    await mirror.restart()
-    assertRight(await askArchive(mirror), archive)
-    expect(origin.count('archive')).toBe(1)
-  })
+  test.each(contents)(
+    'a cached archive of the right size is fetched again on first use if %s',
+    async (_what, corrupt) => {
+      const archive = await publishArchive(origin)
+      await using mirror = await startWarmMirror({ origin }, archive)
+      const file = blobFile(mirror, archive.sha256)
+      const corrupted = corrupt(await readFile(file))
+      expect(corrupted).toHaveLength(archive.body.size)
+      await rm(file)
+      await writeFile(file, corrupted)
+      await mirror.restart()
+      assertRight(await askArchive(mirror), archive)
+      expect(origin.count('archive')).toBe(1)
+    },
+  )
 
-  test('while the bytes are on their way there is no file under the served name, and no length is told', async () => {
+  test('during a download, no blob exists under its final name and HEAD reports no length', async () => {
     const archive = await publishArchive(origin)
     await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '2s' } } })
     await mirror.version('acme/widget', '1.0.0')
@@ -134,21 +137,21 @@ describe('a file that has its size before its bytes is not taken as complete', (
   })
 })
 
-describe('service discovery is asked again after its lifetime', () => {
+describe('expiry of service discovery', () => {
   test.each([
-    ['in one run', false],
-    ['over a restart', true],
-  ])('a registry that moves is followed, %s', async (_what, restart) => {
+    ['without a restart', false],
+    ['across a restart', true],
+  ])('the mirror follows a registry whose service URL changes, %s', async (_what, restart) => {
     const clock = new TestClock()
     await using mirror = await startMirror({ origin, now: clock.now })
     await origin.publish({ provider: 'acme/moving', version: '1.0.0' })
     expect(await listed(mirror, 'acme/moving')).toEqual(['1.0.0'])
 
     origin.fault({ kind: 'versions' }, { status: 404 })
-    origin.fault({ kind: 'discovery' }, jsonAnswer({ 'providers.v1': '/moved/' }))
+    origin.fault({ kind: 'discovery' }, jsonResponse({ 'providers.v1': '/moved/' }))
     origin.fault(
       { when: ({ url }) => url === '/moved/acme/moving/versions' },
-      jsonAnswer({ versions: [{ version: '2.0.0' }] }),
+      jsonResponse({ versions: [{ version: '2.0.0' }] }),
     )
     clock.advance(61 * MINUTE)
     if (restart) await mirror.restart()
@@ -157,9 +160,9 @@ describe('service discovery is asked again after its lifetime', () => {
   })
 })
 
-describe('a media type is read as one, not compared as text', () => {
+describe('media type parsing', () => {
   test.each(['application/json; charset=utf-8', 'Application/JSON', 'application/json;charset="UTF-8"'])(
-    '%s is JSON wherever an origin says so, and ours is plain',
+    'the mirror accepts %s from an origin as JSON, and responds with plain application/json',
     async (contentType) => {
       const provider = `acme/typed-${contentType.length}`
       const release = await origin.publish({ provider, version: '1.0.0' })
@@ -173,33 +176,36 @@ describe('a media type is read as one, not compared as text', () => {
   )
 })
 
-describe('a hash is what the origin has signed, never what was computed of the bytes that came', () => {
+describe('the source of listed hashes', () => {
   const wrong: [string, Behaviour][] = [
-    ['another byte', { wrongBytes: true }],
-    ['a part, ended cleanly', { shortChunked: 0.9 }],
+    ['a changed byte', { wrongBytes: true }],
+    ['a truncated body', { shortChunked: 0.9 }],
   ]
-  test.each(wrong)('%s in the archive: refused, and the document says what it said', async (_what, behaviour) => {
-    const archive = await publishArchive(origin)
-    await using mirror = await startMirror({ origin })
-    await assertListed(mirror, archive)
-    const spoilt = origin.fault({ kind: 'archive' }, behaviour)
-    const refused = await askArchive(mirror)
-    expect([refused.status, refused.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
-    await assertListed(mirror, archive)
-    spoilt.clear()
-    await refreshVersion(mirror, 'registry.example.test/acme/widget', '1.0.0')
-    assertRight(await askArchive(mirror), archive)
-    await assertListed(mirror, archive)
-  })
+  test.each(wrong)(
+    'an archive with %s is rejected, and VERSION.json keeps the signed hash',
+    async (_what, behavior) => {
+      const archive = await publishArchive(origin)
+      await using mirror = await startMirror({ origin })
+      await assertListed(mirror, archive)
+      const corrupted = origin.fault({ kind: 'archive' }, behavior)
+      const rejected = await askArchive(mirror)
+      expect([rejected.status, rejected.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
+      await assertListed(mirror, archive)
+      corrupted.clear()
+      await refreshVersion(mirror, 'registry.example.test/acme/widget', '1.0.0')
+      assertRight(await askArchive(mirror), archive)
+      await assertListed(mirror, archive)
+    },
+  )
 })
 
-describe('no refresh hangs on a date', () => {
+describe('conditional requests to the origin', () => {
   test.each([
     ['right', 0],
     ['a year ahead', YEAR],
     ['a year behind', -YEAR],
   ])(
-    'with a clock that is %s, a new version is seen though the origin calls every date unchanged',
+    'a new version appears if the clock is %s, because the mirror never sends If-Modified-Since',
     async (_what, skew) => {
       const provider = `acme/dated-${skew}`.replace('-', 'm')
       await origin.publish({ provider, version: '1.0.0' })
@@ -220,7 +226,7 @@ describe('no refresh hangs on a date', () => {
     },
   )
 
-  test('the rest of a torn archive is asked for by what its origin calls it', async () => {
+  test("an interrupted download is resumed with the origin's ETag in If-Range", async () => {
     const archive = await publishArchive(origin)
     origin.fault({ kind: 'archive', times: 1 }, { torn: 0.5 })
     await using mirror = await startMirror({ origin })
@@ -233,27 +239,30 @@ describe('no refresh hangs on a date', () => {
   })
 })
 
-describe('while online the list is that of the origin, whatever is cached', () => {
+describe('the version list of an online mirror', () => {
   test.each([
     ['one of three versions', '1.0.0', ['0.9.0', '1.0.0', '1.1.0']],
     ['a pre-release', '2.0.0-rc.1', ['1.0.0', '2.0.0-rc.1', '2.0.0']],
-  ])('%s is held: all are listed, after a restart too', async (_what, held, versions) => {
-    const provider = `lists/of-${held.length}`
-    for (const version of versions) await origin.publish({ provider, version })
-    await using mirror = await startMirror({ origin })
-    expect((await mirror.archive(provider, held, 'linux_amd64')).status).toBe(200)
-    expect(await listed(mirror, provider)).toEqual(versions)
-    await mirror.restart()
-    expect(await listed(mirror, provider)).toEqual(versions)
-  })
+  ])(
+    "all of the origin's versions are listed if only %s is cached, also after a restart",
+    async (_what, cached, versions) => {
+      const provider = `lists/of-${cached.length}`
+      for (const version of versions) await origin.publish({ provider, version })
+      await using mirror = await startMirror({ origin })
+      expect((await mirror.archive(provider, cached, 'linux_amd64')).status).toBe(200)
+      expect(await listed(mirror, provider)).toEqual(versions)
+      await mirror.restart()
+      expect(await listed(mirror, provider)).toEqual(versions)
+    },
+  )
 })
 
-describe('platforms do not queue', () => {
+describe('concurrency across platforms', () => {
   const PLATFORMS = ['linux', 'freebsd', 'openbsd', 'windows', 'darwin'].flatMap((os) =>
     ['amd64', 'arm64', 'arm'].map((arch) => `${os}_${arch}`),
   )
 
-  test('a version is known before the download documents of all its platforms have come', async () => {
+  test('VERSION.json is served before the download metadata of all platforms has arrived', async () => {
     await origin.publish({ provider: 'acme/broad', version: '1.0.0', platforms: PLATFORMS })
     await using mirror = await startMirror({ origin })
     origin.fault({ kind: 'download' }, { delayMs: 500 })
@@ -262,7 +271,7 @@ describe('platforms do not queue', () => {
     expect(origin.count('download')).toBeLessThan(PLATFORMS.length)
   })
 
-  test('the archive of one does not wait for that of another', async () => {
+  test("one platform's archive does not wait for the stalled download of another", async () => {
     const release = await origin.publish({ provider: 'acme/side-by-side', version: '1.0.0', archiveBytes: 200_000 })
     await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '2s' } } })
     const stalled = origin.fault({ kind: 'archive', platform: 'linux_amd64', times: 1 }, { stall: 0.5 })
@@ -274,48 +283,51 @@ describe('platforms do not queue', () => {
   })
 })
 
-describe('a slow origin does not delay clients that do not need it', () => {
+describe('isolation between origins', () => {
   const slowness: [string, Behaviour][] = [
-    ['it never answers', { hang: true }],
-    ['its answers drip', { trickle: 1 }],
+    ['never responds', { hang: true }],
+    ['trickles its responses', { trickle: 1 }],
   ]
-  test.each(slowness)('%s, with more clients waiting than it may have connections', async (_what, behaviour) => {
-    const release = await origin.publish({ provider: 'acme/quick', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ host: SLOW_HOST }, jsonAnswer({ 'providers.v1': '/v1/providers/' }))
-    origin.fault({ host: SLOW_HOST, kind: ['versions', 'download'] }, behaviour)
-    const leaving = new AbortController()
-    const waiting = Array.from({ length: 50 }, (_, index) =>
-      mirror.index(`${SLOW_HOST}/acme/slow${index}`, { signal: leaving.signal }).catch(() => 'left' as const),
-    )
-    await origin.until(() => origin.count('versions') >= 32)
+  test.each(slowness)(
+    'an origin that %s does not block other origins, even with all its connections in use',
+    async (_what, behavior) => {
+      const release = await origin.publish({ provider: 'acme/quick', version: '1.0.0' })
+      await using mirror = await startMirror({ origin })
+      origin.fault({ host: SLOW_HOST }, jsonResponse({ 'providers.v1': '/v1/providers/' }))
+      origin.fault({ host: SLOW_HOST, kind: ['versions', 'download'] }, behavior)
+      const controller = new AbortController()
+      const waiting = Array.from({ length: 50 }, (_, index) =>
+        mirror.index(`${SLOW_HOST}/acme/slow${index}`, { signal: controller.signal }).catch(() => 'left' as const),
+      )
+      await origin.until(() => origin.count('versions') >= 32)
 
-    expect(await listed(mirror, 'acme/quick')).toEqual(['1.0.0'])
-    expect((await mirror.version('acme/quick', '1.0.0')).status).toBe(200)
-    assertRight(await mirror.archive('acme/quick', '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
-    // No request to the slow origin had to end first.
-    expect(origin.inFlight).toBeGreaterThanOrEqual(32)
-    expect(origin.aborted).toBe(0)
-    leaving.abort()
-    for (const end of await Promise.all(waiting)) expect(end === 'left' || end.status).toBeOneOf([true, 504])
-  })
+      expect(await listed(mirror, 'acme/quick')).toEqual(['1.0.0'])
+      expect((await mirror.version('acme/quick', '1.0.0')).status).toBe(200)
+      assertRight(await mirror.archive('acme/quick', '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
+      // No request to the slow origin had to end first.
+      expect(origin.inFlight).toBeGreaterThanOrEqual(32)
+      expect(origin.aborted).toBe(0)
+      controller.abort()
+      for (const end of await Promise.all(waiting)) expect(end === 'left' || end.status).toBeOneOf([true, 504])
+    },
+  )
 })
 
-// Nearly all of the time is spent waiting, so the tests wait together, each for an origin of its own.
-describe.concurrent('a timeout is never remembered as absence', () => {
+// These tests mostly wait, so they run concurrently, each with its own origin.
+describe.concurrent('origin timeouts', () => {
   test.for(['discovery', 'versions', 'download', 'sums'] as const)(
-    'when %s hangs it is 504, and 200 as soon as it answers',
+    'a hanging %s request returns 504, which is not cached once the origin responds again',
     async (kind, { expect }) => {
       await using own = await startOrigin()
       const release = await own.publish({ provider: 'acme/widget', version: '1.0.0' })
       await using mirror = await startMirror({ origin: own, config: { upstream: { retries: 0 } } })
       const hanging = own.fault({ kind }, { hang: true })
-      const ask = (): Promise<Answer> => mirror.version('acme/widget', '1.0.0')
-      const answer = await ask()
-      expect([answer.status, answer.json().code]).toEqual([504, 'UPSTREAM_TIMEOUT'])
+      const request = (): Promise<Answer> => mirror.version('acme/widget', '1.0.0')
+      const response = await request()
+      expect([response.status, response.json().code]).toEqual([504, 'UPSTREAM_TIMEOUT'])
       hanging.clear()
-      await expect.poll(async () => (await ask()).status).toBe(200)
-      expect(Object.keys((await ask()).json().archives)).toHaveLength(4)
+      await expect.poll(async () => (await request()).status).toBe(200)
+      expect(Object.keys((await request()).json().archives)).toHaveLength(4)
       const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
       expect(sha256(archive.body)).toBe(release.package('linux_amd64').sha256)
     },

@@ -66,7 +66,7 @@ const outcomeOf = async (mirror: TestMirror, version: string) =>
   (await mirror.archive('acme/widget', version, PLATFORM)).headers['terramirror-cache']
 
 test.each(sampleClients())(
-  '$product installs the same files from a copy, if the lock file has its h1',
+  '$product installs the same files from an uncompressed copy, if the lock file has the h1 hash',
   async ({ program }) => {
     await using mirror = await start()
     const options = { version: '1.0.0', runner: ['sh', '-c', 'shift; exec "$0" "$@"', program] }
@@ -93,7 +93,7 @@ test.each(sampleClients())(
   },
 )
 
-test('a link gives the same bytes after damage, after a purge and on a full disk', async () => {
+test("an uncompressed copy's URL serves the same bytes after damage, after a purge and on a full disk", async () => {
   const disk = new FullDisk('append')
   await using mirror = await start({}, { wrapBlobs: (blobs) => disk.wrap(blobs) })
   const { path, hashes } = await use(mirror)
@@ -115,7 +115,7 @@ test('a link gives the same bytes after damage, after a purge and on a full disk
   expect((await mirror.ask(path.replace(/[\da-f]{64}/, '0'.repeat(64)))).status).toBe(404)
 })
 
-test('a copy survives a restart and verify, is not exported, and goes when the setting is off', async () => {
+test('an uncompressed copy survives restart and verify, is not exported, and is deleted when disabled', async () => {
   await using mirror = await start({}, { now: () => Date.now() + 7_200_000 })
   const { path } = await use(mirror)
   const digest = await digestAt(mirror, path)
@@ -139,7 +139,7 @@ test('a copy survives a restart and verify, is not exported, and goes when the s
   expect([off.status, off.json().error]).toEqual([404, expect.stringContaining('archives.uncompressed: true')])
 })
 
-test('a copy whose record is damaged is reported and rebuilt', async () => {
+test('an uncompressed copy whose record is damaged is reported and rebuilt', async () => {
   await using mirror = await start()
   await use(mirror)
   const directory = join(mirror.dataDir, 'records/derived')
@@ -149,7 +149,7 @@ test('a copy whose record is damaged is reported and rebuilt', async () => {
   expect((await use(mirror)).isCopy).toBe(true)
 })
 
-test('copies take only spare space, give way to each other when idle, and are evicted first', async () => {
+test('uncompressed copies use only spare space, replace idle copies, and are evicted first', async () => {
   let laterMs = 0
   await using mirror = await start({ maxSize: '3MB' }, { now: () => Date.now() + laterMs })
   const { path } = await use(mirror)
@@ -164,7 +164,7 @@ test('copies take only spare space, give way to each other when idle, and are ev
     expect([(await listed(mirror, version)).isCopy, await outcomeOf(mirror, version)]).toEqual([false, 'hit'])
 })
 
-test('a copy that is being downloaded is evicted before any original, and its download finishes', async () => {
+test('an uncompressed copy in use is evicted before any original, and its download still finishes', async () => {
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   let copy = ''
   const wrapBlobs = (blobs: BlobStore) => ({
@@ -188,14 +188,14 @@ test('a copy that is being downloaded is evicted before any original, and its do
   expect([await downloading, await outcomeOf(mirror, '2.0.0')]).toEqual([copy, 'hit'])
 })
 
-test('another mirror gets the original at the same URL', async () => {
+test('a downstream mirror gets the original archive from the uncompressed endpoint', async () => {
   await using mirror = await start()
   await use(mirror)
   const { archives } = (await mirror.ask(`${BASE}1.0.0.json`, { headers: { [HOPS_HEADER]: 'other' } })).json()
   expect(archives).toEqual((await mirror.version('acme/widget', '1.0.0')).json().archives)
 })
 
-/** Holds the writing of a copy halfway. */
+/** Pauses the writing of a copy halfway. */
 function pauseCopies() {
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const wrapBlobs = (blobs: BlobStore) => ({
@@ -216,7 +216,7 @@ function pauseCopies() {
   return { reached, resumed, wrapBlobs }
 }
 
-test('a client that waits for a copy to be rebuilt gets it despite a purge', async () => {
+test('a client that waits for an uncompressed copy to be rebuilt gets it despite a purge', async () => {
   await using other = await start()
   const original = sha256((await other.archive('acme/widget', '1.0.0', PLATFORM)).body)
   const { path } = await use(other)
@@ -231,7 +231,7 @@ test('a client that waits for a copy to be rebuilt gets it despite a purge', asy
   expect(await downloading).toBe(await digestAt(other, path))
 })
 
-test('a purge beside a derivation leaves no copy, and VERSION.json does not wait for either', async () => {
+test('a purge while an uncompressed copy is written leaves no copy, and VERSION.json does not wait', async () => {
   const { reached, resumed, wrapBlobs } = pauseCopies()
   await using mirror = await start({}, { wrapBlobs })
   const original = await digestAt(mirror, (await listed(mirror)).path)
@@ -245,7 +245,7 @@ test('a purge beside a derivation leaves no copy, and VERSION.json does not wait
   expect((await askAdmin(mirror, '/stats')).text).toContain('"reserved":0')
 })
 
-test('archives with directory entries or beyond maxArchiveSize get no copy', async () => {
+test('archives with directory entries or beyond maxArchiveSize get no uncompressed copy', async () => {
   await using mirror = await start()
   expect((await use(mirror, '3.0.0')).isCopy).toBe(false)
   const forTofu = await mirror.version('acme/widget', '3.0.0', { headers: { 'user-agent': 'OpenTofu/1.11.5' } })
@@ -254,7 +254,7 @@ test('archives with directory entries or beyond maxArchiveSize get no copy', asy
   expect((await use(mirror)).isCopy).toBe(false)
 })
 
-test('tokens, signed links and policies apply to copies', async () => {
+test('tokens, signed links and policies apply to uncompressed copies', async () => {
   const auth = { tokens: { red: tokenEntry('red', { inPath: true }) } }
   await using mirror = await start({}, { config: { auth } })
   const { path, isCopy } = await use(mirror, '1.0.0', `/t/${tokenOf('red')}`)
@@ -266,7 +266,7 @@ test('tokens, signed links and policies apply to copies', async () => {
   expect(mirror.logText).not.toContain(tokenOf('red'))
 })
 
-test('a copy stays out of the bucket, and another replica serves the same bytes at its link', async () => {
+test('an uncompressed copy is not stored in the bucket, but another replica serves the same bytes', async () => {
   await using fleet = await openFleet()
   await fleet.origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: [PLATFORM] })
   const config = { archives: { uncompressed: true } }

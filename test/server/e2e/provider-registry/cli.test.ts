@@ -44,7 +44,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
     await origin[Symbol.asyncDispose]()
   })
 
-  test('init installs what the origin signed, and names its key; the lock file is that of a direct install', async () => {
+  test("init shows the origin's signing key, and writes the same lock file as a direct install", async () => {
     const direct = await lockAtOrigin(['init'])
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig: registryConfig(mirror.url) })
     const run = await terraform.run(['init'])
@@ -60,7 +60,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('a provider that came by this protocol is warm for the network mirror, and the reverse', async () => {
+  test('the registry and network mirror protocols share one cache', async () => {
     origin.reset()
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig: networkMirrorConfig(mirror.baseUrl) })
     const run = await terraform.run(['init'])
@@ -75,7 +75,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
     expect(origin.requests.length).toBe(requests)
   })
 
-  test('providers lock for two platforms: byte for byte the file that it makes at the origin', async () => {
+  test('`providers lock` for two platforms writes the same file as it does with the origin', async () => {
     const args = ['providers', 'lock', ...TWO_PLATFORMS]
     const direct = await lockAtOrigin(args)
     origin.reset()
@@ -87,25 +87,25 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('providers mirror fills a directory with the archives of the origin', async () => {
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'test-providers-mirror-'))
+  test("`providers mirror` fills a directory with the origin's archives", async () => {
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'test-providers-mirror-'))
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig: registryConfig(mirror.url) })
-    const run = await terraform.run(['providers', 'mirror', ...TWO_PLATFORMS, folder.path])
+    const run = await terraform.run(['providers', 'mirror', ...TWO_PLATFORMS, directory.path])
     expect(run.code, run.output).toBe(0)
     const found: string[] = []
-    for await (const path of glob('**/*.*', { cwd: folder.path })) found.push(path)
+    for await (const path of glob('**/*.*', { cwd: directory.path })) found.push(path)
     const files = [CURRENT_PLATFORM, OTHER_PLATFORM].map((each) => release.package(each))
     const base = join(HOST, 'acme', 'widget')
     expect(found.filter((path) => /\.(zip|json)$/.test(path)).sort()).toEqual(
       ['1.0.0.json', 'index.json', ...files.map(({ filename }) => filename)].map((name) => join(base, name)).sort(),
     )
     for (const file of files) {
-      const bytes = await readFile(join(folder.path, base, file.filename))
+      const bytes = await readFile(join(directory.path, base, file.filename))
       expect(bytes.equals(await file.bytes()), file.filename).toBe(true)
     }
   })
 
-  test('both protocols in one configuration: the network mirror takes the providers, the other one "providers lock"', async () => {
+  test('with both protocols configured, init uses the network mirror and `providers lock` uses the registry', async () => {
     const cliConfig = networkMirrorConfig(mirror.baseUrl) + registryConfig(mirror.url)
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig })
     const run = await terraform.run(['init'])
@@ -117,7 +117,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
     expect(await terraform.lockFile()).toBe(await lockAtOrigin(['providers', 'lock', ...TWO_PLATFORMS]))
   })
 
-  test('with the origin stopped everything works that was cached, and documents of all platforms', async () => {
+  test('init, `providers lock` and cached download metadata work while the origin is down', async () => {
     const lock = await lockAtOrigin(['providers', 'lock', ...TWO_PLATFORMS])
     for (const { platform } of release.packages)
       expect((await askDownload(mirror, 'acme/widget', '1.0.0', platform)).status).toBe(200)
@@ -145,20 +145,20 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
   })
 
   test.each(['/some/prefix', '/t/0123-token~x/a%20b'])(
-    'works below %s, and no link leads out of it',
+    'the registry protocol works behind the path prefix %s, and no link leaves the prefix',
     async (prefix) => {
       await origin.publish({ provider: 'acme/prefixed', version: '1.0.1+build.7' })
       await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-      await using front = await startTlsFront({ prefix, target: plain.url.replace('localhost', '127.0.0.1') })
+      await using proxy = await startTlsFront({ prefix, target: plain.url.replace('localhost', '127.0.0.1') })
       await using terraform = await createMirrorWorkspace(plain, {
         providers: { prefixed: { source: `${HOST}/acme/prefixed`, version: '1.0.1+build.7' } },
-        cliConfig: hostConfig(HOST, { 'providers.v1': registryBase(front.url) }),
-        caPem: front.caPem,
+        cliConfig: hostConfig(HOST, { 'providers.v1': registryBase(proxy.url) }),
+        caPem: proxy.caPem,
       })
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual([`${HOST}/acme/prefixed/1.0.1+build.7/${CURRENT_PLATFORM}`])
-      expect(front.strays).toEqual([])
+      expect(proxy.strays).toEqual([])
     },
   )
 })
@@ -167,7 +167,7 @@ function lastOfRoute({ method, route }: Record<string, unknown>): string {
   return `${method} ${String(route).split('/').at(-1)}`
 }
 
-/** The lock file that the CLI writes when it asks the origin itself, past every mirror. */
+/** The lock file that the CLI writes when it queries the origin directly. */
 async function lockAtOrigin(args: readonly string[]): Promise<string> {
   const cliConfig = hostConfig(HOST, origin.services())
   await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig, caPem: origin.caPem })

@@ -20,7 +20,7 @@ import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 import { describeVectors, VECTORS_ROOT } from '../../../terraform/protocol/vectors.ts'
 
-/* What the provider registry protocol passes on is what the origin said, byte for byte. */
+/** The provider registry protocol passes on the origin's data byte for byte. */
 
 const LENIENT = 'other.example.test'
 const MINUTE = 60_000
@@ -46,8 +46,8 @@ function withoutLinks(document: JsonDocument | undefined): JsonDocument {
   return Object.fromEntries(Object.entries(document ?? {}).filter(([key]) => !LINKS.includes(key)))
 }
 
-describe('a download document', () => {
-  test('has every field that clients read exactly as the origin gave it, and its files byte for byte', async () => {
+describe('download metadata', () => {
+  test("download metadata keeps the origin's fields unchanged, and its files are served byte for byte", async () => {
     const key = {
       key_id: 'not the real one',
       trust_signature: '-----BEGIN…\r\n\u00a0',
@@ -81,7 +81,7 @@ describe('a download document', () => {
     }
   })
 
-  test('does not pass what clients do not read: a field of another letter case would be one that they do', async () => {
+  test('download metadata omits unknown fields, including case variants of the URL fields', async () => {
     await origin.publish({
       provider: 'acme/extra',
       version: '1.0.0',
@@ -92,12 +92,12 @@ describe('a download document', () => {
         internal: { url: 'https://internal.example/?token=planted' },
       }),
     })
-    const answer = await askDownload(mirror, 'acme/extra', '1.0.0', 'linux_amd64')
-    expect(answer.status).toBe(200)
-    expect(answer.body.toString()).not.toMatch(/elsewhere|internal/)
+    const response = await askDownload(mirror, 'acme/extra', '1.0.0', 'linux_amd64')
+    expect(response.status).toBe(200)
+    expect(response.body.toString()).not.toMatch(/elsewhere|internal/)
   })
 
-  test('is answered to HEAD too, and so are its files', async () => {
+  test('download metadata and SHA256SUMS support HEAD requests', async () => {
     const path = downloadPath('acme/odd', '1.2.3', 'linux_amd64')
     const { document, sums } = await fetchEvidence(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
     for (const [each, length] of [
@@ -109,7 +109,7 @@ describe('a download document', () => {
     }
   })
 
-  test('names no file of checksums that the origin does not name; one that is missing at the origin is a 404 here too', async () => {
+  test('a checksums URL that the origin omits is omitted too, and a missing signature file returns 404', async () => {
     const provider = `${LENIENT}/acme/bare`
     await origin.publish({
       ...{ provider, version: '1.0.0', key: null },
@@ -127,11 +127,11 @@ describe('a download document', () => {
       key: null,
       document: (each) => ({ ...each, ...signature }),
     })
-    const evidence = await fetchEvidence(mirror, lacking, '1.0.0', 'linux_amd64')
-    expect([evidence.sums.status, evidence.signature.status]).toEqual([200, 404])
+    const files = await fetchEvidence(mirror, lacking, '1.0.0', 'linux_amd64')
+    expect([files.sums.status, files.signature.status]).toEqual([200, 404])
   })
 
-  test('of an unsigned release leads to the signature file that the origin has, though nobody can check it', async () => {
+  test("a release without listed keys still serves the origin's signature file", async () => {
     const provider = `${LENIENT}/acme/unlisted`
     const release = await origin.publish({ provider, version: '1.0.0', listedKeys: [] })
     const { document, signature } = await fetchEvidence(mirror, provider, '1.0.0', 'linux_amd64')
@@ -140,7 +140,7 @@ describe('a download document', () => {
   })
 })
 
-test('many cold clients through both protocols cost the origin one of each', async () => {
+test('concurrent clients of both protocols cause one origin request per file', async () => {
   const provider = 'acme/crowded'
   const release = await origin.publish({ provider, version: '1.0.0' })
   const clients = Array.from({ length: 10 }, () => [
@@ -158,21 +158,21 @@ test('many cold clients through both protocols cost the origin one of each', asy
   expect(origin.count(`archive ${provider}`)).toBe(1)
 })
 
-describe('absence', () => {
-  test('of one platform is reported in the words of the origin', async () => {
+describe('missing providers and platforms', () => {
+  test("the 404 for a missing platform includes the origin's error message", async () => {
     await origin.publish({ provider: 'acme/unsigned-for', version: '1.0.0' })
     const body = JSON.stringify({ errors: ['signing key 0123 not found'] })
     using _ = origin.fault(
       { kind: 'download', provider: 'acme/unsigned-for', platform: 'linux_arm64' },
       { status: 404, body },
     )
-    const answer = await askDownload(mirror, 'acme/unsigned-for', '1.0.0', 'linux_arm64')
-    expect([answer.status, answer.json().code]).toEqual([404, 'PLATFORM_NOT_FOUND'])
-    expect(answer.json().error).toContain('signing key 0123 not found')
+    const response = await askDownload(mirror, 'acme/unsigned-for', '1.0.0', 'linux_arm64')
+    expect([response.status, response.json().code]).toEqual([404, 'PLATFORM_NOT_FOUND'])
+    expect(response.json().error).toContain('signing key 0123 not found')
     expect((await askDownload(mirror, 'acme/unsigned-for', '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('at one origin is not made good by another', async () => {
+  test('a provider that is missing at one origin is not served from another', async () => {
     await origin.publish({ provider: `${LENIENT}/acme/elsewhere`, version: '1.0.0' })
     expect((await askVersions(mirror, 'acme/elsewhere')).status).toBe(404)
     expect((await askDownload(mirror, 'acme/elsewhere', '1.0.0', 'linux_amd64')).status).toBe(404)
@@ -180,8 +180,8 @@ describe('absence', () => {
   })
 })
 
-describe('one generation, never two mixed', () => {
-  test('a client between two answers gets the files of its own document, though the origin has released again', async () => {
+describe('consistency across a re-release', () => {
+  test('checksum and signature links from before a re-release still serve their original files', async () => {
     const provider = 'acme/renewed'
     const first = await origin.publish({ provider, version: '1.0.0' })
     const path = downloadPath(provider, '1.0.0', 'linux_amd64')
@@ -199,23 +199,23 @@ describe('one generation, never two mixed', () => {
     }
   })
 
-  test('checksums that no document of the release has named are absent, and the origin is not asked for them', async () => {
+  test('a checksums digest that does not belong to the release returns 404 without contacting the origin', async () => {
     const { document } = await fetchEvidence(mirror, 'acme/odd', '1.2.3', 'linux_amd64')
     const path = downloadPath('acme/renewed', '1.0.0', 'linux_amd64')
     const foreign =
       follow(downloadPath('acme/odd', '1.2.3', 'linux_amd64'), document.shasums_url)
         .split('/')
         .at(-2) ?? ''
-    const asked = () => origin.requests.filter(({ provider }) => provider === 'acme/renewed').length
-    const before = asked()
+    const countRequests = () => origin.requests.filter(({ provider }) => provider === 'acme/renewed').length
+    const before = countRequests()
     for (const digest of [foreign, '0'.repeat(64), 'none', `${foreign}0`]) {
-      const answer = await mirror.ask(follow(path, `../../checksums/${digest}/SHA256SUMS`))
-      expect(answer.status).toBe(404)
+      const response = await mirror.ask(follow(path, `../../checksums/${digest}/SHA256SUMS`))
+      expect(response.status).toBe(404)
     }
-    expect(asked()).toBe(before)
+    expect(countRequests()).toBe(before)
   })
 
-  test('a key that the origin lists again is passed on, also for a version that is cached', async () => {
+  test('a signing key that the origin adds later is passed on, even for a cached version', async () => {
     const provider = 'acme/rekeyed'
     let extra: JsonDocument[] = []
     const document = (each: JsonDocument): JsonDocument => {
@@ -233,8 +233,8 @@ describe('one generation, never two mixed', () => {
   })
 })
 
-describe('the list of versions', () => {
-  test('has protocols, platforms and warnings as given, of every version that can be asked back', async () => {
+describe("the registry's version list", () => {
+  test('the version list passes on protocols, platforms and warnings, and omits invalid versions', async () => {
     await origin.publish({ provider: 'acme/listed', version: '1.10.0', protocols: ['6.0'] })
     await origin.publish({ provider: 'acme/listed', version: '1.9', platforms: ['plan9_mips'], protocols: [] })
     const { versions } = JSON.parse(await originList('acme/listed'))
@@ -244,22 +244,22 @@ describe('the list of versions', () => {
       warnings: ['Deprecated: use acme/other ✓', '<b>second</b>'],
     })
     using _ = origin.fault({ kind: 'versions', provider: 'acme/listed' }, { body })
-    const answer = await askVersions(mirror, 'acme/listed')
-    expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/json'])
+    const response = await askVersions(mirror, 'acme/listed')
+    expect([response.status, response.headers['content-type']]).toEqual([200, 'application/json'])
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
-    expect(answer.json()).toEqual({
+    expect(response.json()).toEqual({
       versions: [
         { version: '1.9.0', protocols: [], platforms: [{ os: 'plan9', arch: 'mips' }] },
         { version: '1.10.0', protocols: ['6.0'], platforms: platforms.map(osAndArch) },
       ],
       warnings: ['Deprecated: use acme/other ✓', '<b>second</b>'],
     })
-    // Asked back in the one spelling, it is asked at the origin in the other.
+    // The client requests the canonical form, and the mirror requests the origin's form.
     expect((await fetchEvidence(mirror, 'acme/listed', '1.9.0', 'plan9_mips')).sums.status).toBe(200)
     expect(origin.count('download acme/listed 1.9 plan9_mips')).toBe(1)
   })
 
-  test('still has a version that the origin withdrew, if it is cached', async () => {
+  test('the version list keeps a cached version that the origin has withdrawn', async () => {
     await origin.publish({ provider: 'acme/withdrawn', version: '1.0.0', protocols: ['5.3'] })
     await origin.publish({ provider: 'acme/withdrawn', version: '1.1.0' })
     expect((await mirror.archive('acme/withdrawn', '1.0.0', 'linux_amd64')).status).toBe(200)
@@ -274,7 +274,7 @@ describe('the list of versions', () => {
 })
 
 describeVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
-  test('passes byte for byte: the sample of terraform itself', async () => {
+  test("Terraform's own signed sample release is passed on byte for byte", async () => {
     const read = (path: string): Buffer => readFileSync(new URL(`signatures/${path}`, VECTORS_ROOT))
     const name = 'sample_0.1.0/sample_0.1.0'
     const asciiArmor = read('keys/terraform-sample-200BDA882C95B80A.asc').toString()
@@ -314,7 +314,7 @@ describeVectors('a real chain of key, signature, SHA256SUMS and zip', () => {
       cliConfig: registryConfig(mirror.url),
     })
     const run = await terraform.run(['providers', 'lock', '-platform=darwin_amd64'])
-    // It is no provider, which the client sees when it unpacks: after it has checked digest, sums and signature.
+    // The zip has no provider. The client notices that only after it has verified digest, checksums and signature.
     expect(run.output).toContain('provider binary not found')
     expect(run.output).not.toMatch(/signature|checksum mismatch/)
   })
@@ -329,13 +329,12 @@ function osAndArch(platform: string): { os?: string; arch?: string } {
   return { os, arch }
 }
 
-/** What the origin itself answers. */
+/** Fetches the version list directly from the origin. */
 function originList(provider: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const options = { ca: origin.caPem, agent: false }
-    get(`${origin.url()}v1/providers/${provider}/versions`, options, (answer) => text(answer).then(resolve, reject)).on(
-      'error',
-      reject,
-    )
+    get(`${origin.url()}v1/providers/${provider}/versions`, options, (response) =>
+      text(response).then(resolve, reject),
+    ).on('error', reject)
   })
 }

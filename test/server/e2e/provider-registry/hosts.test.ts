@@ -10,17 +10,17 @@ import { fetchPackage, registryBase, registryConfig } from '../../../fixtures/re
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { startTlsFront } from '../../../fixtures/tls-front.ts'
 
-/* Under which names clients reach the provider registry protocol. */
+/** The host names under which clients can use the provider registry protocol. */
 
 const OTHER = 'other.example.test'
-const PORTED = 'ported.example.test:8443'
+const HOST_WITH_PORT = 'ported.example.test:8443'
 
 let origin: TestOrigin
 let mirror: TestMirror
 
 beforeAll(async () => {
-  origin = await startOrigin({ hosts: [HOST, OTHER, PORTED] })
-  for (const provider of ['acme/widget', 'acme/gadget', `${OTHER}/acme/sprocket`, `${PORTED}/acme/widget`]) {
+  origin = await startOrigin({ hosts: [HOST, OTHER, HOST_WITH_PORT] })
+  for (const provider of ['acme/widget', 'acme/gadget', `${OTHER}/acme/sprocket`, `${HOST_WITH_PORT}/acme/widget`]) {
     await origin.publish({ provider, version: '1.0.0' })
   }
   mirror = await startMirror({ origin, config: { defaultOrigin: HOST } })
@@ -30,29 +30,29 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-describe('the discovery document of our own host', () => {
-  test('leads clients to both services of the default origin, relative to itself', async () => {
+describe("the mirror's own discovery document", () => {
+  test("service discovery points to the default origin's provider and module services with relative URLs", async () => {
     for (const method of ['GET', 'HEAD']) {
       const headers = { 'user-agent': 'HashiCorp Terraform/1.11.4 (+https://www.terraform.io)' }
-      const answer = await mirror.ask('/.well-known/terraform.json', { method, headers })
-      expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/json'])
+      const response = await mirror.ask('/.well-known/terraform.json', { method, headers })
+      expect([response.status, response.headers['content-type']]).toEqual([200, 'application/json'])
       if (method === 'HEAD') continue
-      expect(answer.json()).toEqual({
+      expect(response.json()).toEqual({
         'providers.v1': `../v1/providers/${HOST}/`,
         'modules.v1': `../v1/modules/${HOST}/`,
       })
     }
   })
 
-  test('is absent if the default origin is not served', async () => {
+  test('service discovery returns 404 if the default origin is not served', async () => {
     await using other = await startMirror({ origin })
-    const answer = await other.ask('/.well-known/terraform.json')
-    expect([answer.status, answer.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
-    expect(answer.json().error).toContain('registry.terraform.io')
+    const response = await other.ask('/.well-known/terraform.json')
+    expect([response.status, response.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
+    expect(response.json().error).toContain('registry.terraform.io')
   })
 })
 
-test('another mirror behind this protocol passes on what the origin signed, and verifies it again', async () => {
+test("a chained mirror verifies the origin's signature again, and passes on the same files", async () => {
   const release = await origin.publish({ provider: 'acme/chained', version: '1.0.0' })
   const services = { 'providers.v1': registryBase(mirror.url) }
   await using outer = await startMirror({
@@ -70,7 +70,7 @@ test('another mirror behind this protocol passes on what the origin signed, and 
 })
 
 describe.skipIf(terraformAvailable() === undefined)('terraform with other host names', () => {
-  test('a source address with our own host installs, under that other address', async () => {
+  test("a provider whose source address has the mirror's own host installs under that address", async () => {
     const host = `localhost:${new URL(mirror.url).port}`
     await using terraform = await createMirrorWorkspace(mirror, {
       providers: { widget: { source: `${host}/acme/widget` } },
@@ -83,42 +83,42 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with other host n
     expect(await terraform.lockFile()).toContain(`provider "${host}/acme/widget"`)
   })
 
-  test('behind a path prefix it works where the front redirects discovery below the prefix', async () => {
+  test("the mirror's own host works behind a path prefix if the reverse proxy redirects discovery", async () => {
     const config = { listen: { port: 0, tls: 'off' }, defaultOrigin: HOST }
     await using plain = await startMirror({ origin, config })
-    await using front = await startTlsFront({
+    await using proxy = await startTlsFront({
       prefix: '/some/prefix',
       target: plain.url.replace('localhost', '127.0.0.1'),
       redirectDiscovery: true,
     })
-    const { host } = new URL(front.url)
+    const { host } = new URL(proxy.url)
     await using terraform = await createMirrorWorkspace(plain, {
       providers: { widget: { source: `${host}/acme/widget` } },
       cliConfig: '',
-      caPem: front.caPem,
+      caPem: proxy.caPem,
     })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([`${host}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
-    expect(front.strays).toEqual([])
+    expect(proxy.strays).toEqual([])
   })
 
-  test('an origin with a port, which no network mirror can be asked for, installs by this protocol', async () => {
+  test('an origin with a port, which network mirrors do not support, works with the registry protocol', async () => {
     await using terraform = await createMirrorWorkspace(mirror, {
-      providers: { widget: { source: `${PORTED}/acme/widget` } },
-      cliConfig: registryConfig(mirror.url, PORTED),
+      providers: { widget: { source: `${HOST_WITH_PORT}/acme/widget` } },
+      cliConfig: registryConfig(mirror.url, HOST_WITH_PORT),
     })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
-    expect(await terraform.installed()).toEqual([`${PORTED}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+    expect(await terraform.installed()).toEqual([`${HOST_WITH_PORT}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
   })
 
   test.skipIf(!loneNetworkPermitted())(
-    'in a network from which only the mirror is reachable, a configuration with three providers initialises',
+    'init installs three providers in a network in which only the mirror is reachable',
     async () => {
-      await using folder = await mkdtempDisposable(join(tmpdir(), 'lone-network-'))
+      await using directory = await mkdtempDisposable(join(tmpdir(), 'lone-network-'))
       const port = Number(new URL(mirror.url).port)
-      await using network = await openLoneNetwork(join(folder.path, 'mirror.sock'), port, origin.port)
+      await using network = await openLoneNetwork(join(directory.path, 'mirror.sock'), port, origin.port)
       const sources = [`${HOST}/acme/gadget`, `${HOST}/acme/widget`, `${OTHER}/acme/sprocket`]
       await using terraform = await createMirrorWorkspace(mirror, {
         providers: Object.fromEntries(sources.map((source) => [source.split('/')[2] ?? '', { source }])),

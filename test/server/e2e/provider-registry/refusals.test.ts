@@ -8,7 +8,7 @@ import type { Release } from '../../../fixtures/origin/release.ts'
 import { askDownload, askVersions, registryArchivePath, registryConfig } from '../../../fixtures/registry-client.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
-/* What the client would refuse at the origin, the provider registry protocol refuses first, and says why. */
+/** The mirror rejects, with a reason, any release that the client would reject at the origin. */
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -23,11 +23,11 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-interface Wrong {
-  /** Publishes a provider under this name; returns what the origin does then instead of being honest. */
+interface InvalidRelease {
+  /** Publishes a provider under this name. May return a function that injects the origin's faults. */
   readonly publish: (provider: string) => Promise<(() => void) | undefined>
   readonly code: string
-  /** Of the message in the body and in the log. */
+  /** Matches the message in the body and in the log. */
   readonly words: RegExp
 }
 
@@ -36,7 +36,7 @@ async function publishAnd(provider: string, fault: (release: Release) => [kind: 
   return () => void origin.fault({ kind: fault(release)[0], provider }, fault(release)[1])
 }
 
-const rows: [string, Wrong][] = [
+const rows: [string, InvalidRelease][] = [
   [
     'a key that did not sign',
     {
@@ -67,7 +67,7 @@ const rows: [string, Wrong][] = [
     },
   ],
   [
-    'documents of one generation and sums of another',
+    'new metadata and the checksums from before a re-release',
     {
       async publish(provider) {
         const old = await origin.publish({ provider, version: '1.0.0' })
@@ -94,23 +94,23 @@ const rows: [string, Wrong][] = [
   ],
 ]
 
-describe('a release that does not verify is refused by us, before the client could judge it', () => {
-  // At one time, since most of each is waiting: what may be two generations mixed is looked at again.
+describe('a release that fails verification', () => {
+  // Concurrent, because each test mostly waits while the mirror retries what may be a mix of two releases.
   test.concurrent.for(rows)(
-    '%s: 502 with the cause, in the log too, and no archive is asked for',
+    'a release with %s returns 502 and logs the cause, and its archive is never fetched',
     async ([_, { publish, ...wrong }], { expect }) => {
       const provider = `acme/wrong-${++releases}`
       const misbehave = await publish(provider)
       misbehave?.()
       expect((await askVersions(mirror, provider)).status).toBe(200)
-      const answers = [
+      const responses = [
         await askDownload(mirror, provider, '1.0.0', CURRENT_PLATFORM),
         await mirror.ask(registryArchivePath(provider, '1.0.0', CURRENT_PLATFORM)),
       ]
-      for (const answer of answers) {
-        expect([answer.status, answer.json().code]).toEqual([502, wrong.code])
-        expect(answer.json().error).toMatch(wrong.words)
-        const line = `${wrong.code}: ${answer.json().error}`
+      for (const response of responses) {
+        expect([response.status, response.json().code]).toEqual([502, wrong.code])
+        expect(response.json().error).toMatch(wrong.words)
+        const line = `${wrong.code}: ${response.json().error}`
         await expect.poll(() => errorsLogged(mirror)).toContain(line)
       }
       expect(origin.count(`archive ${provider}`)).toBe(0)

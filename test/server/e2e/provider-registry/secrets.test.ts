@@ -29,8 +29,8 @@ beforeAll(async () => {
 })
 afterAll(() => origin[Symbol.asyncDispose]())
 
-/** Looks into all that the mirror has said, sent and written. */
-async function expectUnknown(mirror: TestMirror): Promise<void> {
+/** Checks the mirror's metrics, log, origin requests and files. */
+async function expectTokenNotLeaked(mirror: TestMirror): Promise<void> {
   expect(await mirror.metrics()).not.toContain(CLIENT_TOKEN)
   await mirror.restart()
   expect(mirror.logText).not.toContain(CLIENT_TOKEN)
@@ -46,28 +46,28 @@ async function expectUnknown(mirror: TestMirror): Promise<void> {
 }
 
 test.skipIf(terraformAvailable() === undefined)(
-  'the token that terraform has for the origin reaches us, and nobody else',
+  "terraform's token for the origin reaches the mirror, but is never forwarded, logged or stored",
   async () => {
     origin.reset()
     const config = { ...TRACE, listen: { port: 0, tls: 'off' }, origins: { [HOST]: { token: ORIGIN_TOKEN } } }
     await using mirror = await startMirror({ origin, config })
-    await using front = await startTlsFront({ prefix: '/x', target: mirror.url.replace('localhost', '127.0.0.1') })
+    await using proxy = await startTlsFront({ prefix: '/x', target: mirror.url.replace('localhost', '127.0.0.1') })
     await using terraform = await createMirrorWorkspace(mirror, {
-      cliConfig: hostConfig(HOST, { 'providers.v1': registryBase(front.url) }) + credentialsConfig(HOST, CLIENT_TOKEN),
-      caPem: front.caPem,
+      cliConfig: hostConfig(HOST, { 'providers.v1': registryBase(proxy.url) }) + credentialsConfig(HOST, CLIENT_TOKEN),
+      caPem: proxy.caPem,
     })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
-    const sent = front.seen.filter(({ authorization }) => authorization === `Bearer ${CLIENT_TOKEN}`)
+    const sent = proxy.seen.filter(({ authorization }) => authorization === `Bearer ${CLIENT_TOKEN}`)
     expect(sent).toHaveLength(2)
     const guarded = origin.requests.filter(({ kind }) => kind === 'versions' || kind === 'download')
     expect(new Set(guarded.map(({ headers }) => headers.authorization))).toEqual(new Set([`Bearer ${ORIGIN_TOKEN}`]))
-    await expectUnknown(mirror)
+    await expectTokenNotLeaked(mirror)
   },
 )
 
-describe('the token of a client is no reason for anything', () => {
-  test('good answers, refusals and wrong paths are the same with and without it, and keep quiet about it', async () => {
+describe("a client's token for the origin", () => {
+  test('responses are the same with and without a client token, and never contain it', async () => {
     origin.reset()
     await using mirror = await startMirror({ origin, config: TRACE })
     const headers = {
@@ -76,24 +76,24 @@ describe('the token of a client is no reason for anything', () => {
       'x-terraform-version': '0.1.2-planted',
       'user-agent': 'planted-agent',
     }
-    const ask = async (path: string, status: number, code?: string): Promise<void> => {
+    const expectResponse = async (path: string, status: number, code?: string): Promise<void> => {
       for (const options of [{ headers }, {}]) {
-        const answer = await mirror.ask(path, options)
-        expect([answer.status, status === 200 ? undefined : answer.json().code]).toEqual([status, code])
-        expect(JSON.stringify(answer.headers) + answer.body).not.toContain(CLIENT_TOKEN)
+        const response = await mirror.ask(path, options)
+        expect([response.status, status === 200 ? undefined : response.json().code]).toEqual([status, code])
+        expect(JSON.stringify(response.headers) + response.body).not.toContain(CLIENT_TOKEN)
       }
     }
     const { archivePath } = await fetchPackage(mirror, `${OTHER}/acme/widget`, '1.0.0', 'linux_amd64')
-    await ask(archivePath, 200)
-    await ask(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'linux_amd64'), 200)
-    await ask(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'plan9_mips'), 404, 'PLATFORM_NOT_FOUND')
-    await ask('/v1/providers/acme/widget/versions', 404, 'ROUTE_NOT_FOUND')
-    await ask('/.well-known/terraform.json', 404, 'ORIGIN_NOT_ALLOWED')
-    // This origin wants a token, and the mirror has none: the client's is not tried.
+    await expectResponse(archivePath, 200)
+    await expectResponse(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'linux_amd64'), 200)
+    await expectResponse(downloadPath(`${OTHER}/acme/widget`, '1.0.0', 'plan9_mips'), 404, 'PLATFORM_NOT_FOUND')
+    await expectResponse('/v1/providers/acme/widget/versions', 404, 'ROUTE_NOT_FOUND')
+    await expectResponse('/.well-known/terraform.json', 404, 'ORIGIN_NOT_ALLOWED')
+    // This origin requires a token and the mirror has none. It must not try the client's token.
     expect((await askVersions(mirror, 'acme/widget', { headers })).status).toBe(502)
     expect((await askDownload(mirror, 'acme/widget', '1.0.0', 'linux_amd64', { headers })).status).toBe(502)
     expect(origin.requests.filter(({ headers }) => headers.authorization !== undefined)).toEqual([])
     expect(JSON.stringify(origin.requests)).not.toContain('planted')
-    await expectUnknown(mirror)
+    await expectTokenNotLeaked(mirror)
   })
 })

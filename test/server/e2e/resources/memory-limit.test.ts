@@ -9,7 +9,7 @@ import { MAIN } from '../../../programs.ts'
 const MIB = 1024 * 1024
 const PLATFORM = 'linux_amd64'
 
-test('in 256 MiB, 200 TLS clients get the right bytes during a fetch, and the slow half delays nobody', async (context) => {
+test('with 256 MiB of memory, 200 TLS clients get correct bytes during a fetch, and slow ones block no one', async (context) => {
   await using cgroup = await createMemoryCgroup(256 * MIB).catch((error: Error) => {
     prefers(`permission to create a cgroup (${error.message})`, false)
     return context.skip()
@@ -34,7 +34,7 @@ test('in 256 MiB, 200 TLS clients get the right bytes during a fetch, and the sl
   }
   // More than the kernel buffers for a client that does not read.
   const cached = await publish('acme/cached', 6 * MIB)
-  // Not larger, because a data folder on a tmpfs counts against the limit.
+  // Not larger, because a data directory on a tmpfs counts against the limit.
   const uncached = await publish('acme/uncached', 50 * MIB)
   await cached.finish(await cached.open())
 

@@ -28,7 +28,7 @@ afterEach(() => origin.reset())
 
 afterAll(() => origin[Symbol.asyncDispose]())
 
-/** Memory of a process as Linux counts it, in bytes (proc_pid_status(5)): now, and the most since `resetPeak`. */
+/** The current resident memory of a process, and its peak since `resetPeak`, in bytes (proc_pid_status(5)). */
 async function residentBytes({ child }: SpawnedMirror): Promise<{ now: number; peak: number }> {
   const status = await readFile(`/proc/${child.pid}/status`, 'utf8')
   const field = (name: string): number => 1024 * Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1])
@@ -47,7 +47,7 @@ async function peakDuring(mirror: SpawnedMirror, action: () => Promise<void>): P
   return (await residentBytes(mirror)).peak
 }
 
-async function downloadAtOnce(mirror: SpawnedMirror, clients: number, bytesPerSecond: number): Promise<void> {
+async function downloadConcurrently(mirror: SpawnedMirror, clients: number, bytesPerSecond: number): Promise<void> {
   const path = mirror.archivePath(PROVIDER, '1.0.0', PLATFORM)
   const downloads = await Promise.all(
     Array.from({ length: clients }, (): Promise<Download> => openDownload(mirror, path, { bytesPerSecond })),
@@ -65,20 +65,20 @@ const HEAVY = process.env.HEAVY !== undefined
 
 // Archives of hundreds of megabytes: `npm run test:large`.
 test.runIf(HEAVY)(
-  'memory grows neither with the archive nor with the number of clients',
+  "memory use does not grow with the archive's size or with the number of clients",
   { timeout: 180_000 },
   async () => {
     await using mirror = await spawnMirror({ origin })
     await mirror.index(PROVIDER)
     await mirror.version(PROVIDER, '1.0.0')
     const { now: before } = await residentBytes(mirror)
-    const cold = await peakDuring(mirror, () => downloadAtOnce(mirror, 1, 200 * MB))
+    const cold = await peakDuring(mirror, () => downloadConcurrently(mirror, 1, 200 * MB))
     expect(origin.count('archive')).toBe(1)
 
-    // A fresh process: else what the download has used and given back would hide what serving takes.
+    // A fresh process, because memory that the download has freed would hide what serving needs.
     await mirror.restart()
-    const one = await peakDuring(mirror, () => downloadAtOnce(mirror, 1, 60 * MB))
-    const eight = await peakDuring(mirror, () => downloadAtOnce(mirror, 8, 60 * MB))
+    const one = await peakDuring(mirror, () => downloadConcurrently(mirror, 1, 60 * MB))
+    const eight = await peakDuring(mirror, () => downloadConcurrently(mirror, 8, 60 * MB))
     console.info(
       `resident: ${inMb(before)} after the documents; peaks with an archive of ${inMb(ARCHIVE_BYTES)}: ` +
         `${inMb(cold)} while it is fetched, ${inMb(one)} with one client, ${inMb(eight)} with eight`,
@@ -89,7 +89,7 @@ test.runIf(HEAVY)(
 )
 
 test.runIf(HEAVY)(
-  'memory stays flat while 100 clients follow one download, each at its own speed',
+  'memory use stays flat while 100 clients stream one download at different speeds',
   {
     timeout: 120_000,
   },
@@ -100,7 +100,7 @@ test.runIf(HEAVY)(
     const before = (await residentBytes(mirror)).now
     const slow: Download[] = []
     const peak = await peakDuring(mirror, async () => {
-      const fast = downloadAtOnce(mirror, 1, 60 * MB)
+      const fast = downloadConcurrently(mirror, 1, 60 * MB)
       for (let client = 0; client < 98; client++) {
         slow.push(await openDownload(mirror, path, { bytesPerSecond: 5_000 * (client + 1) }))
       }
@@ -122,12 +122,12 @@ async function openFiles({ child }: SpawnedMirror): Promise<number> {
   return (await readdir(`/proc/${child.pid}/fd`)).length
 }
 
-test('no file or socket stays open after 200 requests, many of them given up', async () => {
+test('no file or socket stays open after 200 requests, many of them aborted', async () => {
   const provider = 'acme/small'
   const release = await origin.publish({ provider, version: '1.0.0', platforms: [PLATFORM], archiveBytes: 3 * MB })
   await using mirror = await spawnMirror({ origin })
   const path = mirror.archivePath(provider, '1.0.0', PLATFORM)
-  const ask = async (index: number): Promise<void> => {
+  const sendRequest = async (index: number): Promise<void> => {
     if (index % 8 < 2) expect((await mirror.ask(path, { method: 'HEAD' })).status).toBe(200)
     else if (index % 8 < 4) {
       const download = await openDownload(mirror, path)
@@ -139,10 +139,10 @@ test('no file or socket stays open after 200 requests, many of them given up', a
     else if (index % 8 === 6) expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
     else expect((await (await openDownload(mirror, path)).end).sha256).toBe(release.package(PLATFORM).sha256)
   }
-  for (let index = 0; index < 8; index++) await ask(index)
+  for (let index = 0; index < 8; index++) await sendRequest(index)
   const before = await openFiles(mirror)
   for (let index = 0; index < 200; index += 20) {
-    await Promise.all(Array.from({ length: 20 }, (_, offset) => ask(index + offset)))
+    await Promise.all(Array.from({ length: 20 }, (_, offset) => sendRequest(index + offset)))
   }
   await expect.poll(() => openFiles(mirror)).toBeLessThanOrEqual(before)
   expect(origin.count('archive')).toBe(1)

@@ -21,24 +21,24 @@ const CACHED = ['acme/cached', '1.0.0', 'linux_amd64'] as const
 /** These loads take minutes of CPU time, so they are for `npm run test:large`. */
 const HEAVY = process.env.HEAVY !== undefined
 
-let stage: GitStage
+let testbed: GitStage
 let commit: string
 let sha256: string
 
 beforeAll(async () => {
-  stage = await GitStage.open()
+  testbed = await GitStage.open()
   // Both are more than the kernel buffers for a client that does not read.
-  const release = await stage.origin.publish({
+  const release = await testbed.origin.publish({
     provider: CACHED[0],
     version: CACHED[1],
     platforms: [CACHED[2]],
     archiveBytes: 6 * MIB,
   })
   sha256 = release.package(CACHED[2]).sha256
-  const repository = await stage.publish('net', { data: randomBytes(6 * MIB).toString('base64') })
+  const repository = await testbed.publish('net', { data: randomBytes(6 * MIB).toString('base64') })
   commit = (await repository.git('rev-parse', 'HEAD')).trim()
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => testbed[Symbol.asyncDispose]())
 
 /** Resolves to the statuses of its requests. Clients that do not read stay connected until `clients` is disposed of. */
 type Load = (mirror: SpawnedMirror, clients: DisposableStack) => Promise<number[]>
@@ -47,8 +47,8 @@ function times<T>(count: number, create: (index: number) => T): T[] {
   return Array.from({ length: count }, (_, index) => create(index))
 }
 
-async function statusesOf(count: number, ask: (index: number) => Promise<{ status: number }>): Promise<number[]> {
-  return (await Promise.all(times(count, ask))).map(({ status }) => status)
+async function statusesOf(count: number, send: (index: number) => Promise<{ status: number }>): Promise<number[]> {
+  return (await Promise.all(times(count, send))).map(({ status }) => status)
 }
 
 function gitFetch(haves = ''): string {
@@ -95,7 +95,7 @@ const LOADS: Readonly<Record<string, Load>> = {
       modules: [{ versions: times(600, (patch) => ({ version: `1.0.${patch}`, submodules })) }],
     })
     return statusesOf(8, (index) => {
-      stage.origin.page(HOST, `/v1/modules/acme/large${index}/aws/versions`, reply)
+      testbed.origin.page(HOST, `/v1/modules/acme/large${index}/aws/versions`, reply)
       return mirror.ask(`/v1/modules/${HOST}/acme/large${index}/aws/versions`)
     })
   },
@@ -103,7 +103,7 @@ const LOADS: Readonly<Record<string, Load>> = {
     const platforms = times(20, (index) => ({ os: 'linux', arch: `arch${index}` }))
     const reply = jsonReply(200, { versions: times(6_000, (patch) => ({ version: `1.0.${patch}`, platforms })) })
     return statusesOf(16, (index) => {
-      stage.origin.page(HOST, `/v1/providers/acme/large${index}/versions`, reply)
+      testbed.origin.page(HOST, `/v1/providers/acme/large${index}/versions`, reply)
       return mirror.index(`acme/large${index}`)
     })
   },
@@ -112,9 +112,9 @@ const LOADS: Readonly<Record<string, Load>> = {
     for (let index = 0; index < 500; index++) tar.entry({ name: `file${index}.tf` }, '# nothing')
     tar.finalize()
     const body = bufferBody(gzipSync(Buffer.concat(await Array.fromAsync(tar as AsyncIterable<Buffer>))))
-    stage.origin.page(HOST, '/module.tar.gz', { status: 200, headers: {}, body })
+    testbed.origin.page(HOST, '/module.tar.gz', { status: 200, headers: {}, body })
     return await statusesOf(8, (index) => {
-      stage.origin.publishModule({ module: `acme/small${index}/aws`, version: '1.0.0', location: '/module.tar.gz' })
+      testbed.origin.publishModule({ module: `acme/small${index}/aws`, version: '1.0.0', location: '/module.tar.gz' })
       return mirror.ask(`/v1/modules/${HOST}/acme/small${index}/aws/1.0.0/archive/module.tar.gz`)
     })
   },
@@ -150,7 +150,7 @@ const CASES: Case[] = [
 ]
 
 test.runIf(HEAVY).for(CASES)(
-  'in %i MiB, a mirror with %s serves cached providers',
+  'with %i MiB of memory, the mirror still serves cached providers when overloaded by %s',
   { timeout: 600_000 },
   async ([limitMib, name, loads], { skip }) => {
     await using cgroup = await createMemoryCgroup(limitMib * MIB).catch((error: Error) => {
@@ -161,7 +161,7 @@ test.runIf(HEAVY).for(CASES)(
     await using ended = new AsyncDisposableStack()
     // Git outlives a killed mirror for a moment.
     ended.defer(() => expect.poll(() => cgroup.processes()).toEqual([]))
-    await using mirror = await spawnMirror({ ...stage.options({ log: { level: 'warn', format: 'json' } }), program })
+    await using mirror = await spawnMirror({ ...testbed.options({ log: { level: 'warn', format: 'json' } }), program })
     const download = async () => await (await openDownload(mirror, mirror.archivePath(...CACHED))).end
     await expect.poll(download, { timeout: 120_000 }).toMatchObject({ sha256 })
     await mirror.ask(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)

@@ -15,7 +15,7 @@ import { fileReply } from '../../../fixtures/origin/reply.ts'
 const PLATFORM = 'linux_amd64'
 const ARCHIVE_BYTES = 1_000_000
 const MAX_SIZE = 10_000_000
-/** Three times as much as may be kept. */
+/** Three times as much as fits into the cache. */
 const PROVIDERS = Array.from({ length: 30 }, (_, index) => `acme/provider${index}`)
 const PINNED = PROVIDERS.slice(0, 2)
 const CLIENTS = 20
@@ -38,7 +38,7 @@ interface Outcomes {
   readonly failures: string[]
 }
 
-/** A client that asks for one archive after the other, with the document or a HEAD before it, until `isOver`. */
+/** Simulates a client that requests `rounds` random archives, some preceded by VERSION.json or a HEAD request. */
 async function run(mirror: SpawnedMirror, seed: number, rounds: number, outcomes: Outcomes): Promise<void> {
   let state = seed
   const random = (below: number): number => {
@@ -49,11 +49,12 @@ async function run(mirror: SpawnedMirror, seed: number, rounds: number, outcomes
     const provider = PROVIDERS[random(PROVIDERS.length)] ?? ''
     if (round % 3 === 0) expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
     if (round % 3 === 1) await mirror.archive(provider, '1.0.0', PLATFORM, { method: 'HEAD' })
-    const answer = await mirror.archive(provider, '1.0.0', PLATFORM)
-    if (answer.status !== 200) outcomes.failures.push(`${provider}: ${answer.status} ${answer.body}`)
-    else if (sha256(answer.body) !== archives.get(provider)?.sha256) outcomes.failures.push(`${provider}: wrong bytes`)
+    const response = await mirror.archive(provider, '1.0.0', PLATFORM)
+    if (response.status !== 200) outcomes.failures.push(`${provider}: ${response.status} ${response.body}`)
+    else if (sha256(response.body) !== archives.get(provider)?.sha256)
+      outcomes.failures.push(`${provider}: wrong bytes`)
     else outcomes.right += 1
-    if (answer.headers['terramirror-cache'] === 'hit') outcomes.hits += 1
+    if (response.headers['terramirror-cache'] === 'hit') outcomes.hits += 1
   }
 }
 
@@ -69,43 +70,43 @@ async function gauge(mirror: SpawnedMirror, name: string): Promise<number> {
   return Number(value)
 }
 
-/** By how many bytes the mirror is wrong about its disk. */
-async function error(mirror: SpawnedMirror): Promise<number> {
+/** The difference between the reported and the actual disk usage, in bytes. */
+async function diskUsageError(mirror: SpawnedMirror): Promise<number> {
   return (await gauge(mirror, 'terramirror_disk_used_bytes')) - blobBytes(mirror.dataDir)
 }
 
-async function holdsPinned(mirror: SpawnedMirror): Promise<boolean> {
-  const answers = await Promise.all(PINNED.map((provider) => mirror.archive(provider, '1.0.0', PLATFORM)))
-  return answers.every(({ headers }) => headers['terramirror-cache'] === 'hit')
+async function arePinnedCached(mirror: SpawnedMirror): Promise<boolean> {
+  const responses = await Promise.all(PINNED.map((provider) => mirror.archive(provider, '1.0.0', PLATFORM)))
+  return responses.every(({ headers }) => headers['terramirror-cache'] === 'hit')
 }
 
-// The second one too in `npm run test:large`.
+// Progressive delivery is tested only by `npm run test:large`.
 test.each(process.env.HEAVY === undefined ? ['verified'] : ['verified', 'progressive'])(
-  'a working set three times maxSize under 20 clients, delivery %s: the limit is kept, no request fails, pinned items stay, and the sum is right to the byte after kill -9',
+  'eviction under load with %s delivery keeps maxSize, pins and exact disk usage, even across kill -9',
   async (delivery) => {
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'test-space-'))
-    const pins = join(folder.path, 'data', 'state', 'records', 'pins')
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'test-space-'))
+    const pins = join(directory.path, 'data', 'state', 'records', 'pins')
     await mkdir(pins, { recursive: true })
     const items = PINNED.map((provider) => `${origin.hosts[0]}/${provider} 1.0.0 ${PLATFORM}`)
     await writeFile(join(pins, 'ci.json'), JSON.stringify({ format: 1, updatedAt: new Date().toISOString(), items }))
     const config = { archives: { maxSize: `${MAX_SIZE}B`, delivery } }
-    await using mirror = await spawnMirror({ origin, folder: folder.path, config })
+    await using mirror = await spawnMirror({ origin, folder: directory.path, config })
     for (const provider of PINNED) await mirror.archive(provider, '1.0.0', PLATFORM)
-    // One by one: on a busy machine, verifying all signatures at once may take longer than clients wait for a document.
+    // Sequential, because verifying all signatures concurrently may exceed the metadata deadline on a busy machine.
     for (const provider of PROVIDERS) expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
     origin.reset()
-    // Slow enough for more downloads at a time than may be kept.
+    // Slow enough that more archives are downloaded concurrently than fit into the cache.
     origin.fault({ kind: 'archive' }, { trickle: 4_000_000 })
 
-    using watch = new DiskWatch(mirror.dataDir)
+    using monitor = new DiskWatch(mirror.dataDir)
     const outcomes = await runClients(mirror, 8)
     expect(outcomes.failures).toEqual([])
     expect(outcomes.right).toBe(8 * CLIENTS)
     expect(outcomes.hits).toBeGreaterThan(0)
     const largest = Math.ceil(Math.max(...[...archives.values()].map(({ body }) => body.size)) / 4_096) * 4_096
-    expect(watch.peak).toBeGreaterThan(0.8 * MAX_SIZE)
-    expect(watch.peak).toBeLessThanOrEqual(MAX_SIZE + largest)
-    expect(await holdsPinned(mirror)).toBe(true)
+    expect(monitor.peak).toBeGreaterThan(0.8 * MAX_SIZE)
+    expect(monitor.peak).toBeLessThanOrEqual(MAX_SIZE + largest)
+    expect(await arePinnedCached(mirror)).toBe(true)
     expect(origin.count(`archive ${PINNED[0]}`) + origin.count(`archive ${PINNED[1]}`)).toBe(0)
     expect(await gauge(mirror, 'terramirror_evicted_bytes_total')).toBeGreaterThan(ARCHIVE_BYTES)
 
@@ -114,20 +115,20 @@ test.each(process.env.HEAVY === undefined ? ['verified'] : ['verified', 'progres
     await mirror.kill()
     await interrupted
     await mirror.start()
-    await expect.poll(() => error(mirror)).toBe(0)
+    await expect.poll(() => diskUsageError(mirror)).toBe(0)
     expect(blobBytes(mirror.dataDir)).toBeGreaterThan(0)
 
     const after = await runClients(mirror, 5)
     expect(after.failures).toEqual([])
-    expect(watch.peak).toBeLessThanOrEqual(MAX_SIZE + largest)
-    expect(await holdsPinned(mirror)).toBe(true)
+    expect(monitor.peak).toBeLessThanOrEqual(MAX_SIZE + largest)
+    expect(await arePinnedCached(mirror)).toBe(true)
     await expect.poll(() => gauge(mirror, 'terramirror_disk_reserved_bytes')).toBe(0)
-    await expect.poll(() => error(mirror)).toBe(0)
+    await expect.poll(() => diskUsageError(mirror)).toBe(0)
   },
   240_000,
 )
 
-test('modules that were just located give way to others, however many there are', async () => {
+test('modules whose location was just served can still be evicted to make room for new ones', async () => {
   await using mirror = await startMirror({ origin, config: { archives: { maxSize: '3MB' } } })
   for (let index = 0; index < 10; index++) {
     const module = `acme/large${index}/aws`

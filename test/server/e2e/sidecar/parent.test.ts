@@ -21,7 +21,7 @@ import { as, documentsOf, HOST, linksOf, tokenEntry, tokenOf } from '../../acces
 type Settings = Record<string, unknown>
 type Fault = (path: string, outgoing: ServerResponse) => unknown
 
-const DOCUMENTS = documentsOf(`${HOST}/acme`)
+const METADATA_PATHS = documentsOf(`${HOST}/acme`)
 const refsOf = (name: string) => `/git/${HOST}/git/acme/${name}.git/info/refs?service=git-upload-pack`
 const BAN = {
   versions: { [`${HOST}/acme/widget`]: '!= 1.0.0', [`${HOST}/acme/net/aws`]: '!= 1.0.0', terraform: '!= 1.0.0' },
@@ -33,38 +33,41 @@ const OUTAGES: Record<string, Fault> = {
   "a reverse proxy's 404": (_, outgoing) => outgoing.writeHead(404).end('404 page not found'),
 }
 
-let stage: GitStage
+let testbed: GitStage
 let site: ReleaseSite
 let program: string
 
-/** A parent with tokens, below a path of a reverse proxy, and a sidecar that knows neither the origin's address nor its CA. */
-async function startPair(ofParent: Settings = {}, ofSidecar: Settings = {}) {
+/**
+ * Starts a parent with tokens behind a reverse proxy with a path prefix, and a sidecar that knows neither the origin's
+ * address nor its CA.
+ */
+async function startPair(parentSettings: Settings = {}, sidecarSettings: Settings = {}) {
   const opened = new AsyncDisposableStack()
   onTestFinished(() => opened.disposeAsync())
   const auth = { tokens: { first: tokenEntry('first') } }
   const parentOptions = (more: Settings) =>
-    stage.options({ listen: { port: 0, tls: 'off' }, auth, programs: site.programs, ...ofParent, ...more })
+    testbed.options({ listen: { port: 0, tls: 'off' }, auth, programs: site.programs, ...parentSettings, ...more })
   const parent = opened.use(await startMirror(parentOptions({})))
   const network: { fault?: Fault | undefined } = {}
   const intercept = (...request: Parameters<Fault>) => Boolean(network.fault?.(...request))
   const proxy = opened.use(await startTlsFront({ prefix: '/central', target: parent.url, intercept }))
-  const tokenFile = stage.newPath()
+  const tokenFile = testbed.newPath()
   await writeFile(tokenFile, `${tokenOf('first')}\n`)
-  const options = stage.options({
+  const options = testbed.options({
     parent: { url: proxy.url, caFile: './origin-ca.pem', tokenFile },
     origins: { '*.example.test': {} },
     git: { [HOST]: { include: ['**'] } },
     hosts: {},
     programs: { terraform: { keys: site.programs.terraform.keys } },
     freshness: { versions: '10s', notFound: '10s' },
-    ...ofSidecar,
+    ...sidecarSettings,
   })
   const sidecar = opened.use(
     await startMirror({ ...options, origin: { hosts: [] as never, address: '', caPem: proxy.caPem } }),
   )
   const configureParent = async (more: Settings) => {
     await parent.reload(parentOptions(more).config ?? {})
-    stage.expire()
+    testbed.expire()
   }
   return { parent, sidecar, network, tokenFile, configureParent }
 }
@@ -72,7 +75,7 @@ async function startPair(ofParent: Settings = {}, ofSidecar: Settings = {}) {
 /** Caches version 1.0.0 of everything. Returns every path that serves a part of it. */
 async function fill(sidecar: TestMirror): Promise<string[]> {
   const links = Object.values(await linksOf(sidecar, `${HOST}/acme`, {}))
-  const paths = [...links, DOCUMENTS.download, DOCUMENTS.location, program, refsOf('net')]
+  const paths = [...links, METADATA_PATHS.download, METADATA_PATHS.location, program, refsOf('net')]
   expect(await served(sidecar, paths)).toEqual(paths)
   return paths
 }
@@ -84,57 +87,57 @@ async function served(mirror: TestMirror, paths: readonly string[]): Promise<str
 
 describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   beforeAll(async () => {
-    stage = await GitStage.open()
+    testbed = await GitStage.open()
     site = await startReleaseSite()
     const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# net\n') })
-    stage.origin.page(HOST, '/files/net.zip', fileReply(body, sha256))
+    testbed.origin.page(HOST, '/files/net.zip', fileReply(body, sha256))
     for (const version of ['1.1.0', '1.0.0']) {
-      await stage.origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64', 'linux_arm64'] })
-      stage.origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
+      await testbed.origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64', 'linux_arm64'] })
+      testbed.origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
       program = (await site.publish('terraform', version)).archive
     }
-    await stage.publish('net')
+    await testbed.publish('net')
   })
-  afterAll(() => Promise.all([stage[Symbol.asyncDispose](), site[Symbol.asyncDispose]()]))
+  afterAll(() => Promise.all([testbed[Symbol.asyncDispose](), site[Symbol.asyncDispose]()]))
 
   test('starts and serves its cache during every kind of outage, and never reports an outage as "not found"', async () => {
     const { sidecar, network } = await startPair()
     const paths = await fill(sidecar)
     for (const [name, fault] of Object.entries(OUTAGES)) {
       network.fault = fault
-      stage.expire()
+      testbed.expire()
       await sidecar.restart()
       expect(await served(sidecar, paths), name).toEqual(paths)
       const uncached = [
         documentsOf(`${HOST}/other`).index,
-        DOCUMENTS.location.replace('1.0.0', '1.1.0'),
+        METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
         refsOf('other'),
       ]
       for (const path of uncached) expect((await sidecar.ask(path)).status, `${name} ${path}`).toBe(502)
     }
     network.fault = (_, outgoing) => outgoing.end('<html>Back soon</html>')
-    stage.expire()
+    testbed.expire()
     expect(await served(sidecar, paths)).toEqual(paths)
-    expect(await stage.clone(sidecar, 'net', 'main')).toBe('# one')
+    expect(await testbed.clone(sidecar, 'net', 'main')).toBe('# one')
   })
 
   test("applies the parent's ban to cached files, also after a restart during an outage, and deletes nothing", async () => {
     const { parent, sidecar, network, configureParent } = await startPair()
     const paths = await fill(sidecar)
     // The response cache must not outlive the list.
-    for (const _ of [1, 2]) expect((await sidecar.ask(DOCUMENTS.version)).json().archives).not.toEqual({})
+    for (const _ of [1, 2]) expect((await sidecar.ask(METADATA_PATHS.version)).json().archives).not.toEqual({})
     await configureParent({ policy: BAN })
-    expect((await sidecar.ask(DOCUMENTS.version)).json().archives).toEqual({})
+    expect((await sidecar.ask(METADATA_PATHS.version)).json().archives).toEqual({})
     const pack = await sidecar.ask(refsOf('net').replace(/info.*/, 'git-upload-pack'), { method: 'POST' })
     expect(pack.status).toBe(404)
     expect(await served(sidecar, paths)).toEqual([])
-    expect((await sidecar.ask(DOCUMENTS.download)).json().error).toMatch(/the parent .* is banned by the policy/)
+    expect((await sidecar.ask(METADATA_PATHS.download)).json().error).toMatch(/the parent .* is banned by the policy/)
 
     network.fault = OUTAGES['a reset']
-    stage.expire()
+    testbed.expire()
     await sidecar.restart()
     expect(await served(sidecar, paths)).toEqual([])
-    for (const list of [DOCUMENTS.index, DOCUMENTS.versions, DOCUMENTS.moduleVersions, SITES.terraform])
+    for (const list of [METADATA_PATHS.index, METADATA_PATHS.versions, METADATA_PATHS.moduleVersions, SITES.terraform])
       expect(new Set((await sidecar.ask(list)).body.toString().match(/1\.\d\.0/g))).toEqual(new Set(['1.1.0']))
     await sidecar.stop()
     await rm(join(sidecar.dataDir, 'metadata'), { recursive: true })
@@ -164,38 +167,38 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     ['revokes the token', { auth: { tokens: { first: tokenEntry('first', { revoked: true }) } } }, 403],
   ])('serves nothing after the parent %s, even during a later outage', async (_, settings, status) => {
     const { sidecar, network, configureParent } = await startPair()
-    const paths = [...(await fill(sidecar)), DOCUMENTS.index, DOCUMENTS.moduleVersions]
+    const paths = [...(await fill(sidecar)), METADATA_PATHS.index, METADATA_PATHS.moduleVersions]
     await configureParent(settings)
     for (const path of paths) expect((await sidecar.ask(path)).status, path).toBe(status)
     network.fault = OUTAGES['a 503']
-    stage.expire()
+    testbed.expire()
     await sidecar.restart()
     expect(await served(sidecar, paths)).toEqual([])
     expect(sidecar.logText).not.toContain('planted')
   })
 
-  test('uses a new token at once, and the last one while the file is being replaced', async () => {
+  test('uses a new parent token immediately, and the previous one while the token file is being replaced', async () => {
     const { sidecar, tokenFile, configureParent } = await startPair()
     const paths = await fill(sidecar)
     await configureParent({ auth: { tokens: { second: tokenEntry('second') } } })
-    expect((await sidecar.ask(DOCUMENTS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
+    expect((await sidecar.ask(METADATA_PATHS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
     expect((await sidecar.ask(refsOf('net'))).status).toBe(403)
     await writeFile(tokenFile, tokenOf('second'))
     expect((await sidecar.ask(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
     expect(await served(sidecar, paths)).toEqual(paths)
     await writeFile(tokenFile, '')
-    stage.expire()
+    testbed.expire()
     expect(await served(sidecar, paths)).toEqual(paths)
     await expect(sidecar.restart()).rejects.toThrow(/parent\.tokenFile: .* must contain only the token/)
   })
 
-  test('says "not cached" behind a sealed parent, whose wanted list gets exactly what clients needed', async () => {
-    await using online = await stage.start()
+  test('returns NOT_CACHED behind a sealed parent, whose wanted list gets exactly what clients needed', async () => {
+    await using online = await testbed.start()
     await online.archive('acme/widget', '1.0.0', 'linux_amd64')
-    for (const path of [DOCUMENTS.location, refsOf('net')]) await online.ask(path)
+    for (const path of [METADATA_PATHS.location, refsOf('net')]) await online.ask(path)
     const { parent, sidecar } = await startPair({ mode: 'sealed' })
     const transfer = async () => {
-      const file = `${stage.newPath()}.tar`
+      const file = `${testbed.newPath()}.tar`
       expect(await operate(online, 'export', file)).toMatchObject({ code: 0 })
       expect(await operate(parent, 'import', file)).toMatchObject({ code: 0 })
     }
@@ -205,7 +208,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const later = [
       archive('1.0.0', 'linux_arm64'),
       archive('1.1.0', 'linux_amd64'),
-      DOCUMENTS.location.replace('1.0.0', '1.1.0'),
+      METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
     ]
     const others = [
       documentsOf(`${HOST}/other`).index,
@@ -233,7 +236,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
 
     await served(online, later)
     await transfer()
-    stage.expire()
+    testbed.expire()
     expect(await served(sidecar, later)).toEqual(later)
   })
 
@@ -241,14 +244,14 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { sidecar, network } = await startPair({}, { programs: {} })
     expect((await sidecar.ask(program)).json().code).toBe('SIGNATURE_INVALID')
     network.fault = (path, outgoing) => path.endsWith('SUMS') && outgoing.end(`${'0'.repeat(64)}  other.zip\n`)
-    expect((await sidecar.ask(DOCUMENTS.download)).json().code).toBe('SIGNATURE_INVALID')
+    expect((await sidecar.ask(METADATA_PATHS.download)).json().code).toBe('SIGNATURE_INVALID')
     network.fault = (_, outgoing) => outgoing.writeHead(302, { location: site.url }).end()
-    expect((await sidecar.ask(DOCUMENTS.location)).json().code).toBe('UPSTREAM_REFUSED')
+    expect((await sidecar.ask(METADATA_PATHS.location)).json().code).toBe('UPSTREAM_REFUSED')
     expect((await sidecar.ask(refsOf('net'))).status).toBe(502)
     expect(site.requests).not.toContain('/')
   })
 
-  test('never sends exec to an origin', async () => {
+  test('never lets exec bypass it and contact an origin directly', async () => {
     const { parent, sidecar, network } = await startPair()
     const query = `/v1/client/direct?address=${HOST}/acme/widget&version=1.0.0`
     expect((await parent.ask(query, as('first'))).json()).toEqual({ allowed: true })
@@ -263,11 +266,11 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     }
   })
 
-  test('follows the ref of a pull request', async () => {
+  test('tracks new commits on a pull request ref through its parent', async () => {
     const { sidecar } = await startPair()
-    const repository = await stage.publish('reviewed')
-    const cwd = stage.folder.path
-    const env = { ...BASE_ENV, ...(await gitClientEnv(sidecar, cwd)), GIT_DIR: stage.newPath() }
+    const repository = await testbed.publish('reviewed')
+    const cwd = testbed.folder.path
+    const env = { ...BASE_ENV, ...(await gitClientEnv(sidecar, cwd)), GIT_DIR: testbed.newPath() }
     const git = async (...args: string[]) => (await promisify(execFile)('git', args, { cwd, env })).stdout.trim()
     await git('init')
     for (const text of ['# first', '# second']) {
@@ -278,7 +281,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     }
   })
 
-  test('fetches the other platforms of a cached release after the parent has moved', async () => {
+  test("fetches the other platforms of a cached release after the parent's URL has changed", async () => {
     const { sidecar } = await startPair()
     await fill(sidecar)
     await sidecar.stop()
@@ -286,7 +289,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect((await moved.archive(`${HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
   })
 
-  test('doctor names a rejected token, what the parent does not offer, and settings without effect', async () => {
+  test('doctor reports a rejected token, origins that the parent does not offer, and settings without effect', async () => {
     const { sidecar, tokenFile } = await startPair({}, { origins: { [HOST]: { token: 'own' }, 'tf.acme.test': {} } })
     const check = async () => {
       const findings = await examine({ set: [], cwd: sidecar.folder, env: {}, isOffline: false, providers: [] })
@@ -300,7 +303,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect(await check()).toMatch(/^problem the parent .* denied this sidecar with status 401/m)
   })
 
-  test.each([{ mode: 'sealed' }, { seed: './seed' }])('rejects %j', async (settings) => {
-    await expect(stage.start({ parent: { url: site.url }, ...settings })).rejects.toThrow('cannot be combined')
-  })
+  test.each([{ mode: 'sealed' }, { seed: './seed' }])(
+    'the parent setting cannot be combined with %j',
+    async (settings) => {
+      await expect(testbed.start({ parent: { url: site.url }, ...settings })).rejects.toThrow('cannot be combined')
+    },
+  )
 })

@@ -23,23 +23,23 @@ import { PROGRAM } from '../../../programs.ts'
 
 type Files = Record<string, Buffer | string>
 
-let stage: GitStage
+let testbed: GitStage
 /** Exports of the provider `acme/one`, of `acme/two`, of both with a repository, and of nothing. */
 let one: Buffer, two: Buffer, all: Buffer, empty: Buffer
 
 beforeAll(async () => {
-  stage = await GitStage.open()
-  await using online = await stage.start()
+  testbed = await GitStage.open()
+  await using online = await testbed.start()
   for (const provider of ['acme/one', 'acme/two']) {
-    await stage.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 100_000 })
+    await testbed.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 100_000 })
     await online.archive(provider, '1.0.0', 'linux_amd64')
   }
   if (gitHttpBackend()) {
-    await stage.publish('net')
-    await stage.clone(online, 'net')
+    await testbed.publish('net')
+    await testbed.clone(online, 'net')
   }
   const exportOf = async (...args: string[]): Promise<Buffer> => {
-    const file = stage.newPath()
+    const file = testbed.newPath()
     expect(await operate(online, 'export', file, ...args)).toMatchObject({ code: 0 })
     return await readFile(file)
   }
@@ -48,14 +48,14 @@ beforeAll(async () => {
   all = await exportOf()
   empty = await buffer(packDirectory((async function* () {})()))
 })
-afterAll(() => stage[Symbol.asyncDispose]())
+afterAll(() => testbed[Symbol.asyncDispose]())
 
 /** A directory with a configuration and a seed. */
 async function createSidecar(files: Files, config: Record<string, unknown> = {}) {
-  const folder = stage.newPath()
-  const { config: settings = {} } = stage.options({ seed: './seed', listen: { port: 0, tls: 'off' }, ...config })
-  const options = { origin: stage.origin, config: settings, folder }
-  const pathOf = (name: string) => join(folder, 'seed', name)
+  const directory = testbed.newPath()
+  const { config: settings = {} } = testbed.options({ seed: './seed', listen: { port: 0, tls: 'off' }, ...config })
+  const options = { origin: testbed.origin, config: settings, folder: directory }
+  const pathOf = (name: string) => join(directory, 'seed', name)
   const write = async (more: Files) => {
     for (const [name, content] of Object.entries(more)) {
       await mkdir(dirname(pathOf(name)), { recursive: true })
@@ -67,7 +67,7 @@ async function createSidecar(files: Files, config: Record<string, unknown> = {})
   await prepareFolder(options)
   await write(files)
   return {
-    folder,
+    folder: directory,
     options,
     pathOf,
     write,
@@ -79,9 +79,9 @@ async function createSidecar(files: Files, config: Record<string, unknown> = {})
     },
     async doctor() {
       const findings = await examine({
-        file: join(folder, 'config.yaml'),
+        file: join(directory, 'config.yaml'),
         set: [],
-        cwd: folder,
+        cwd: directory,
         env: {},
         isOffline: true,
         providers: [],
@@ -111,8 +111,8 @@ function damage(file: Buffer): Buffer {
   return Buffer.from(file).fill('X', 50_000, 50_010)
 }
 
-describe('the first start', () => {
-  test('imports the exports of a volume in order, without the admin API and regardless of maxSize', async () => {
+describe('the first start with a seed', () => {
+  test('seed exports are imported in order at startup, without the admin API and regardless of maxSize', async () => {
     const files = {
       '..2026/week-9.tgz': gzipSync(one),
       'week-10': zstdCompressSync(two),
@@ -139,14 +139,14 @@ describe('the first start', () => {
     ['has no items', () => ({ 'a.tar': empty }), /has no items/],
     ['has an incomplete file', () => ({ 'a.tar': one, 'b.tar': two.subarray(0, 50_000) }), /b\.tar: .*incomplete/],
     ['has a damaged item', () => ({ 'a.tar': one, 'b.tar': damage(two) }), /b\.tar: .*is damaged/],
-  ])('fails each time if the seed %s, as doctor predicts', async (_name, files, message) => {
+  ])('startup fails every time if the seed %s, as doctor predicts', async (_name, files, message) => {
     const sidecar = await createSidecar(files())
     expect(await sidecar.doctor()).toMatch(new RegExp(`^problem: .*${message.source}`))
     await expect(sidecar.start()).rejects.toThrow(message)
     await expect(sidecar.start()).rejects.toThrow(message)
   })
 
-  test('is rejected in a fleet', async () => {
+  test("a seed cannot be combined with a fleet's shared bucket", async () => {
     const shared = {
       bucket: 's3://mirror',
       endpoint: `http://127.0.0.1:${await freePort()}`,
@@ -155,26 +155,29 @@ describe('the first start', () => {
     await expect((await createSidecar({}, { shared })).start()).rejects.toThrow('cannot be combined with shared')
   })
 
-  test.runIf(gitHttpBackend())('prints lines for unlisted hosts that make it succeed', async () => {
-    const sidecar = await createSidecar({ 'a.tar': all }, { git: {}, origins: { 'other.test': {} } })
-    const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: stage.origin.caPem } }
-    const lines = [`origins: [other.test, ${HOST}]`, `git: { ${HOST}: { include: [git/acme/net] } }`]
-    await expect(startMirror(options)).rejects.toThrow(lines.join('\n'))
-    const findings = await sidecar.doctor()
-    for (const line of lines) expect(findings).toContain(line)
-    await using mirror = await startMirror({
-      ...sidecar.options,
-      config: { seed: './seed/a.tar', git: parse(lines.join('\n')).git },
-    })
-    expect(await stage.clone(mirror, 'net')).toBe('# one')
-  })
+  test.runIf(gitHttpBackend())(
+    'a seed with unconfigured hosts fails with the configuration lines that fix it',
+    async () => {
+      const sidecar = await createSidecar({ 'a.tar': all }, { git: {}, origins: { 'other.test': {} } })
+      const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: testbed.origin.caPem } }
+      const lines = [`origins: [other.test, ${HOST}]`, `git: { ${HOST}: { include: [git/acme/net] } }`]
+      await expect(startMirror(options)).rejects.toThrow(lines.join('\n'))
+      const findings = await sidecar.doctor()
+      for (const line of lines) expect(findings).toContain(line)
+      await using mirror = await startMirror({
+        ...sidecar.options,
+        config: { seed: './seed/a.tar', git: parse(lines.join('\n')).git },
+      })
+      expect(await testbed.clone(mirror, 'net')).toBe('# one')
+    },
+  )
 
   test.runIf(gitHttpBackend()).each(['SIGKILL', 'SIGTERM'] as const)(
-    'serves nobody early, and loses nothing at %s',
+    'the mirror does not listen during the seed import, and resumes the import after %s',
     async (signal) => {
       const port = await freePort()
       const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': all }, { listen: { port } })
-      // This git holds the import in the middle of b.tar, until the test removes it.
+      // This git blocks the import in the middle of b.tar, until the test removes it.
       const git = join(sidecar.folder, 'git')
       await writeFile(git, '#!/bin/sh\n: > "$0.started"\nwhile [ -e "$0" ]; do sleep 0.05; done\nexit 1\n', {
         mode: 0o755,
@@ -182,7 +185,7 @@ describe('the first start', () => {
       const env = { ...PROCESS_ENV, PATH: `${sidecar.folder}:${process.env.PATH}` }
       using child = spawn(PROGRAM[0], [...PROGRAM.slice(1), 'serve'], { cwd: sidecar.folder, env })
       let log = ''
-      child.stderr.on('data', (piece) => (log += piece))
+      child.stderr.on('data', (chunk) => (log += chunk))
       const exited = once(child, 'close')
       await expect.poll(() => readFile(`${git}.started`)).toBeDefined()
       await expect(fetch(`https://127.0.0.1:${port}/readyz`)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } })
@@ -194,13 +197,13 @@ describe('the first start', () => {
       await using mirror = await sidecar.start()
       expect(listImported(mirror)).toEqual(['b.tar'])
       expect(await listServed(mirror)).toEqual(['one', 'two'])
-      expect(await stage.clone(mirror, 'net')).toBe('# one')
+      expect(await testbed.clone(mirror, 'net')).toBe('# one')
     },
   )
 })
 
-describe('after a seed has succeeded', () => {
-  test('only content decides whether a file is new, so a purged item stays purged', async () => {
+describe('a seed that was already imported', () => {
+  test('seed files are recognized by content, so renaming one does not restore a purged item', async () => {
     const sidecar = await createSidecar({ 'a.tar': one })
     await using mirror = await sidecar.start()
     expect(await operate(mirror, 'purge', `${HOST}/acme/one`, '--yes')).toMatchObject({ code: 0 })
@@ -225,7 +228,7 @@ describe('after a seed has succeeded', () => {
     expect(await listServed(mirror)).toEqual(['one'])
   })
 
-  test('the mirror reports a failure and keeps serving, and reloads import the corrected file once', async () => {
+  test('a later seed failure is reported while serving continues, and reloads import the fixed file once', async () => {
     const sidecar = await createSidecar({ 'a.tar': one })
     await using mirror = await sidecar.start()
     await rm(sidecar.pathOf(''), { recursive: true })

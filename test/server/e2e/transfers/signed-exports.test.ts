@@ -23,24 +23,24 @@ import { type Gpg, hasGpg, openGpg } from '../../../terraform/verify/gpg-fixture
 type Files = Record<string, Buffer | string>
 
 const LOCKED = ['--passphrase', 'correct horse']
-let stage: GitStage
+let testbed: GitStage
 let gpg: Gpg
 let online: TestMirror
-/** Both trust every key but `stranger`. Nothing is ever imported into `untouched`. */
+/** Both trust every key but `untrusted`. Nothing is ever imported into `untouched`. */
 let sealed: TestMirror, untouched: LocalMirror
 let tar: Buffer, otherTar: Buffer
-let rsa: string, ed25519: string, subkey: string, expired: string, revoked: string, stranger: string
+let rsa: string, ed25519: string, subkey: string, expired: string, revoked: string, untrusted: string
 let trusted: string[]
 
 describe.runIf(hasGpg)('signed exports', () => {
   beforeAll(async () => {
-    stage = await GitStage.open()
+    testbed = await GitStage.open()
     gpg = await openGpg()
     // By default, the agent spends a second on each use of a passphrase.
     await writeFile(join(gpg.home, 'gpg-agent.conf'), 's2k-count 65536\n')
-    online = await stage.start()
+    online = await testbed.start()
     for (const provider of ['acme/one', 'acme/two']) {
-      await stage.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 600_000 })
+      await testbed.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 600_000 })
       await online.archive(provider, '1.0.0', 'linux_amd64')
     }
     const directory = await writeFiles({})
@@ -54,11 +54,11 @@ describe.runIf(hasGpg)('signed exports', () => {
       'keys',
     )
     trusted = [gpg.exportKey(rsa), file]
-    sealed = await stage.start({ mode: 'sealed', trustedExportKeys: trusted })
-    untouched = await startMirror(stage.options({ mode: 'sealed', trustedExportKeys: trusted }))
+    sealed = await testbed.start({ mode: 'sealed', trustedExportKeys: trusted })
+    untouched = await startMirror(testbed.options({ mode: 'sealed', trustedExportKeys: trusted }))
   }, 120_000)
   afterAll(async () => {
-    for (const each of [online, sealed, untouched, gpg, stage]) await each?.[Symbol.asyncDispose]()
+    for (const each of [online, sealed, untouched, gpg, testbed]) await each?.[Symbol.asyncDispose]()
   })
 
   describe('export', () => {
@@ -69,8 +69,8 @@ describe.runIf(hasGpg)('signed exports', () => {
         'a subkey with a passphrase, whose primary key is offline',
         () => [...LOCKED, '--armor', '--export-secret-subkeys', subkey],
       ],
-      ['the key that follows an expired one', () => ['--armor', '--export-secret-keys', expired, stranger]],
-    ])('leaves the tar as it is, and writes a signature that gpg accepts, with %s', async (_name, args) => {
+      ['the key that follows an expired one', () => ['--armor', '--export-secret-keys', expired, untrusted]],
+    ])('export --sign-key with %s writes an unchanged tar and a signature that gpg accepts', async (_name, args) => {
       const directory = await writeFiles({ key: gpg.run('20240701', args()), passphrase: 'correct horse\r\n' })
       const file = join(directory, 'mirror.tar')
       const options = ['--sign-key', join(directory, 'key'), '--passphrase-file', join(directory, 'passphrase')]
@@ -96,7 +96,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       ],
       [
         'two valid keys',
-        () => ({ key: gpg.run('20240701', ['--export-secret-keys', rsa, stranger]) }),
+        () => ({ key: gpg.run('20240701', ['--export-secret-keys', rsa, untrusted]) }),
         [],
         /several keys/,
       ],
@@ -108,14 +108,14 @@ describe.runIf(hasGpg)('signed exports', () => {
         /Incorrect key passphrase/,
       ],
       ['a directory', () => ({ key: lockedKey() }), ['--layout', 'mirror'], /a directory cannot be signed/],
-    ])('writes nothing with %s', async (_name, files, args, message) => {
+    ])('export --sign-key fails and writes nothing with %s', async (_name, files, args, message) => {
       const directory = await writeFiles(files())
       const run = await operate(online, 'export', join(directory, 'out'), '--sign-key', join(directory, 'key'), ...args)
       expect(run.stderr).toMatch(message)
       expect(await readdir(directory)).toEqual(['key'])
     })
 
-    test('names a stale signature, which does not hide the new one from import', async () => {
+    test('export warns about a stale signature file, and import still finds the new signature', async () => {
       const key = gpg.run('20240701', ['--export-secret-keys', ed25519])
       const directory = await writeFiles({ key, 'mirror.tar.sig': gpg.sign(otherTar, [ed25519]) })
       const file = join(directory, 'mirror.tar')
@@ -138,10 +138,10 @@ describe.runIf(hasGpg)('signed exports', () => {
         () => signed(tar, gpg.run('20900101', ['-b', '-u', ed25519], tar)),
         () => ed25519,
       ],
-      ['a stranger and a trusted key', () => signed(tar, gpg.sign(tar, [stranger, rsa])), () => rsa],
+      ['an untrusted and a trusted key', () => signed(tar, gpg.sign(tar, [untrusted, rsa])), () => rsa],
       [
         'several armored blocks',
-        () => signed(tar, armored([stranger]).repeat(8) + armored([rsa]).repeat(4)),
+        () => signed(tar, armored([untrusted]).repeat(8) + armored([rsa]).repeat(4)),
         () => rsa,
       ],
       [
@@ -152,7 +152,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       ['armored, in base64', () => signed(tar, btoa(armored([rsa]))), () => rsa],
       ['gzip afterward', () => ({ 'a.tgz': gzipSync(tar), 'a.tar.sig': gpg.sign(tar, [rsa]) }), () => rsa],
       ['zstd afterward', () => ({ 'a.tar.zst': zstdCompressSync(tar), 'a.tar.sig': gpg.sign(tar, [rsa]) }), () => rsa],
-    ])('accepts a signature from gpg, and the audit log names the signer: %s', async (_name, files, user) => {
+    ])('import accepts a signature from gpg, and the audit log names the signer: %s', async (_name, files, user) => {
       const signer = `${user()} (${fingerprintOf(user())})`
       expect(await importFiles(sealed, files())).toMatchObject({
         code: 0,
@@ -188,10 +188,10 @@ describe.runIf(hasGpg)('signed exports', () => {
         /belongs to another export/,
       ],
       ['has the signature of an empty file', () => signed(tar, gpg.sign(Buffer.alloc(0), [ed25519])), /does not match/],
-      ['is signed by a stranger', () => signed(tar, gpg.sign(tar, [stranger])), /is not in trustedExportKeys/],
+      ['is signed by an untrusted key', () => signed(tar, gpg.sign(tar, [untrusted])), /is not in trustedExportKeys/],
       [
-        "pairs a stranger's signature with a trusted one of another file",
-        () => signed(tar, Buffer.concat([gpg.sign(tar, [stranger]), gpg.sign(otherTar, [rsa])])),
+        'pairs an untrusted signature with a trusted one of another file',
+        () => signed(tar, Buffer.concat([gpg.sign(tar, [untrusted]), gpg.sign(otherTar, [rsa])])),
         /does not match/,
       ],
       ['is signed by a revoked key', () => signed(tar, revokedSignature), /revoked/],
@@ -223,14 +223,14 @@ describe.runIf(hasGpg)('signed exports', () => {
         () => signed(tar, gpg.run('20240601', ['--sign', '-u', rsa], otherTar)),
         /too large for a detached/,
       ],
-    ])('changes nothing if the export %s', async (_name, files, message) => {
+    ])('import fails and stores nothing if the export %s', async (_name, files, message) => {
       const before = await listStored(untouched)
       expect(await importFiles(untouched, files())).toMatchObject({ code: 1, stderr: expect.stringMatching(message) })
       expect(await listStored(untouched)).toEqual(before)
       expect((await lastAudit(untouched)).signer).toBeUndefined()
     })
 
-    test('accepts no damaged signature for a changed export, and never fails unexpectedly', async () => {
+    test('import rejects a changed export with EXPORT_UNVERIFIED, whichever signature byte is corrupted', async () => {
       const signature = gpg.sign(tar, [ed25519])
       const body = Buffer.from(tar.subarray(0, 4_096)).fill('x', 600, 601).toString('latin1')
       for (const [index, byte] of signature.entries()) {
@@ -243,8 +243,8 @@ describe.runIf(hasGpg)('signed exports', () => {
       }
     })
 
-    test('rejects a directory', async () => {
-      const directory = stage.newPath()
+    test('a mirror with trustedExportKeys rejects the import of a directory', async () => {
+      const directory = testbed.newPath()
       await operate(online, 'export', directory, '--layout', 'mirror')
       const signature = join(await writeFiles({ sig: gpg.sign(tar, [rsa]) }), 'sig')
       for (const args of [[], ['--signature', signature]])
@@ -254,24 +254,24 @@ describe.runIf(hasGpg)('signed exports', () => {
         })
     })
 
-    test('works with curl as the manual says', async () => {
+    test('a signed import works with the curl command from the manual', async () => {
       const page = await readFile(new URL('../../../../docs/admin-api.md', import.meta.url), 'utf8')
       const [setUp = ''] = blocksOf('admin-api.md', 'sh')
       const line = `${/^admin .*\/import.*/m.exec(page)?.[0]} ${/`(--url-query signature.*?)`/.exec(page)?.[1]}`
-      await writeFiles({ 'mirror.tar': tar, 'mirror.tar.asc': armored([stranger, rsa]) }, sealed.folder)
+      await writeFiles({ 'mirror.tar': tar, 'mirror.tar.asc': armored([untrusted, rsa]) }, sealed.folder)
       const script = `${setUp.replace('https://localhost:8444/', sealed.adminUrl)}\n${line}`
       const { stdout } = await promisify(execFile)('bash', ['-euc', script], { cwd: sealed.folder })
       expect(JSON.parse(stdout).signer).toMatchObject({ fingerprint: fingerprintOf(rsa), keyExpired: false })
     })
 
-    test("works with the guide's commands, and into the built-in mirror", async () => {
+    test("the air-gap guide's signing commands create an export that the built-in mirror verifies", async () => {
       const env = {
         TERRAMIRROR_ADMIN_TOKEN: await readToken(online),
         GNUPGHOME: gpg.home,
-        TERRAMIRROR_CONFIG_DIR: stage.newPath(),
-        TERRAMIRROR_CACHE_DIR: stage.newPath(),
+        TERRAMIRROR_CONFIG_DIR: testbed.newPath(),
+        TERRAMIRROR_CACHE_DIR: testbed.newPath(),
       }
-      const machine = await Machine.create(stage.newPath(), env)
+      const machine = await Machine.create(testbed.newPath(), env)
       await operate(online, 'pin', 'set', 'infra', `${HOST}/acme/one`)
       await machine.write('passphrase.txt', 'secret\n')
       const batch = 'gpg() { command gpg --batch --pinentry-mode loopback --passphrase secret "$@"; }\n'
@@ -287,7 +287,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       expect(output).toMatch(/^rejected\n.*was signed at .* by transfers@example\.com.*no signature came/s)
     }, 120_000)
 
-    test('never passes a signature off as verified by a mirror without trusted keys', async () => {
+    test('a mirror without trustedExportKeys never reports a signature as verified', async () => {
       const directory = await writeFiles(signed(tar, gpg.sign(tar, [rsa])))
       const file = join(directory, 'a.tar')
       const beside = await operate(online, 'import', file)
@@ -311,23 +311,23 @@ describe.runIf(hasGpg)('signed exports', () => {
         /this is a private key/,
       ],
       ['a copy of a key from before its revocation', () => [beforeRevocation, ...trusted], /second, different copy/],
-    ])('stops the start with %s', async (_name, keys, message) => {
+    ])('startup fails if trustedExportKeys has %s', async (_name, keys, message) => {
       await expect(
-        startMirror({ ...stage.options({ trustedExportKeys: keys() }), folder: stage.newPath() }),
+        startMirror({ ...testbed.options({ trustedExportKeys: keys() }), folder: testbed.newPath() }),
       ).rejects.toThrow(message)
     })
 
-    test('is not dropped by a configuration file that may have been cut off', async () => {
-      await using mirror = await spawnMirror(stage.options({ trustedExportKeys: trusted }))
-      await prepareFolder({ ...stage.options(), folder: mirror.folder })
+    test('trustedExportKeys stays in effect if it vanishes from a possibly truncated configuration file', async () => {
+      await using mirror = await spawnMirror(testbed.options({ trustedExportKeys: trusted }))
+      await prepareFolder({ ...testbed.options(), folder: mirror.folder })
       await expect.poll(() => mirror.logText).toContain('no longer has the section')
       expect((await importFiles(mirror, { 'a.tar': tar })).stderr).toContain('no signature came')
     })
 
-    test('follows its files and reloads, and never falls back to accepting everything', async () => {
+    test('trustedExportKeys follows key file changes and reloads, and never falls back to accepting everything', async () => {
       const file = join(await writeFiles({ keys: gpg.exportKey(rsa) }), 'keys')
-      await using mirror = await startMirror(stage.options())
-      const reload = (more = {}) => mirror.reload(stage.options({ trustedExportKeys: file, ...more }).config ?? {})
+      await using mirror = await startMirror(testbed.options())
+      const reload = (more = {}) => mirror.reload(testbed.options({ trustedExportKeys: file, ...more }).config ?? {})
       const attempt = async (user: string) => (await importFiles(mirror, signed(tar, gpg.sign(tar, [user])))).stderr
       await reload({ verification: { expiredKeys: 'refuse' } })
       expect(await attempt(expired)).toContain('is not in trustedExportKeys')
@@ -340,19 +340,21 @@ describe.runIf(hasGpg)('signed exports', () => {
     })
   })
 
-  describe('the private copy', () => {
-    test('evicts nothing from a full cache', async () => {
-      await using mirror = await stage.start({ trustedExportKeys: trusted, archives: { maxSize: '1MB' } })
+  describe('the temporary copy of an export that is being verified', () => {
+    test('spooling an unverified export evicts nothing from a full cache', async () => {
+      await using mirror = await testbed.start({ trustedExportKeys: trusted, archives: { maxSize: '1MB' } })
       await mirror.archive('acme/one', '1.0.0', 'linux_amd64')
       const before = await listStored(mirror, ['blobs'])
       expect((await importFiles(mirror, signed(tar, gpg.sign(otherTar, [rsa])))).stderr).toContain('does not match')
       expect(await listStored(mirror, ['blobs'])).toEqual(before)
     })
 
-    test('cannot fill the disk, and is freed after a rejection, a disconnect and kill -9', async ({ skip }) => {
+    test('a spooled export cannot fill the disk, and is freed after a rejection, a disconnect and kill -9', async ({
+      skip,
+    }) => {
       await using disk = (await mountSmallDisk('30m')) ?? skip('cannot mount')
       await using mirror = await spawnMirror({
-        ...stage.options({ mode: 'sealed', trustedExportKeys: trusted }),
+        ...testbed.options({ mode: 'sealed', trustedExportKeys: trusted }),
         folder: disk.path,
       })
       const signature = gpg.sign(tar, [rsa])
@@ -380,24 +382,24 @@ describe.runIf(hasGpg)('signed exports', () => {
   })
 
   test('a seed needs the signature beside each export, as doctor predicts', async () => {
-    const folder = stage.newPath()
-    const options = { ...stage.options({ seed: './seed', trustedExportKeys: trusted }), folder }
+    const directory = testbed.newPath()
+    const options = { ...testbed.options({ seed: './seed', trustedExportKeys: trusted }), folder: directory }
     await prepareFolder(options)
     const cases: [Files, RegExp][] = [
       [{ 'a.tar.gz': gzipSync(tar) }, /no signature came/],
       [{ 'a.tar.sig': gpg.sign(otherTar, [rsa]) }, /does not match/],
     ]
     for (const [files, message] of cases) {
-      await writeFiles(files, join(folder, 'seed'))
-      const findings = await examine({ set: [], cwd: folder, env: {}, isOffline: true, providers: [] })
+      await writeFiles(files, join(directory, 'seed'))
+      const findings = await examine({ set: [], cwd: directory, env: {}, isOffline: true, providers: [] })
       expect(findings.find(({ check }) => check === 'seed')).toMatchObject({
         verdict: 'problem',
         text: expect.stringMatching(message),
       })
       await expect(startMirror(options)).rejects.toThrow(message)
-      expect(await listStored({ dataDir: join(folder, 'data') }, ['blobs/sha256', 'tmp'])).toEqual([])
+      expect(await listStored({ dataDir: join(directory, 'data') }, ['blobs/sha256', 'tmp'])).toEqual([])
     }
-    await writeFiles({ 'a.tar.asc': armored([rsa]) }, join(folder, 'seed'))
+    await writeFiles({ 'a.tar.asc': armored([rsa]) }, join(directory, 'seed'))
     await using mirror = await startMirror(options)
     expect((await mirror.archive('acme/two', '1.0.0', 'linux_amd64')).status).toBe(200)
     expect(mirror.logLines).toContainEqual(expect.objectContaining({ signer: `${rsa} (${fingerprintOf(rsa)})` }))
@@ -414,7 +416,7 @@ async function createKeys(): Promise<void> {
   ed25519 = gpg.makeKey('ed25519')
   expired = gpg.makeKey('ed25519', '1y')
   revoked = gpg.makeKey('ed25519', '50y')
-  stranger = gpg.makeKey('nistp256')
+  untrusted = gpg.makeKey('nistp256')
   subkey = 'subkey@acme.example'
   gpg.run('20240101', [...LOCKED, '--quick-generate-key', subkey, 'ed25519', 'cert', 'never'])
   gpg.run('20240102', [...LOCKED, '--quick-add-key', fingerprintOf(subkey), 'ed25519', 'sign', 'never'])
@@ -440,7 +442,7 @@ function signed(file: Buffer, signature: Buffer | string): Files {
   return { 'a.tar': file, 'a.tar.sig': signature }
 }
 
-async function writeFiles(files: Files, directory = stage.newPath()): Promise<string> {
+async function writeFiles(files: Files, directory = testbed.newPath()): Promise<string> {
   await mkdir(directory, { recursive: true })
   for (const [name, content] of Object.entries(files)) await writeFile(join(directory, name), content)
   return directory

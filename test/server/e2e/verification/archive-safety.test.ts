@@ -19,7 +19,7 @@ const WHEN_LISTED = { verification: { signatures: 'whenListed' } }
 const zips = await makeOddZips()
 const unsafe = zips.filter((zip) => zip.unsafe !== undefined)
 const safe = zips.filter((zip) => zip.unsafe === undefined)
-const climbing = zipWith('a name that leaves the folder')
+const pathTraversal = zipWith('a name that leaves the folder')
 const harmless = zipWith('a program and nothing else')
 let origin: TestOrigin
 
@@ -41,7 +41,10 @@ function publish(provider: string, { bytes }: OddZip, more: Partial<Publication>
   return origin.publish({ provider, version: '1.0.0', platforms, archive: () => bytes, key: null, ...more })
 }
 
-async function ask(mirror: TestMirror, provider: string): Promise<[status: number, code: string | undefined]> {
+async function requestArchiveStatus(
+  mirror: TestMirror,
+  provider: string,
+): Promise<[status: number, code: string | undefined]> {
   const { status, json } = await mirror.archive(provider, '1.0.0', CURRENT_PLATFORM)
   return [status, status === 200 ? undefined : json().code]
 }
@@ -50,30 +53,30 @@ async function storedFiles(mirror: TestMirror): Promise<string[]> {
   return readdir(mirror.dataDir, { recursive: true })
 }
 
-describe('an archive that nobody signed', () => {
-  /** Only for archives that are refused, so it never stores one. */
+describe('an unsigned archive', () => {
+  /** Only for archives that are rejected, so it never stores one. */
   let mirror: TestMirror
   beforeAll(async () => {
     mirror = await startMirror({ origin, config: WHEN_LISTED })
     return () => mirror[Symbol.asyncDispose]()
   })
 
-  test.each(unsafe)('is refused with $name, and nothing of it is kept', async (zip) => {
+  test.each(unsafe)('an unsigned archive with $name is rejected and not stored', async (zip) => {
     const provider = origin.unusedProvider()
     const release = await publish(provider, zip)
-    const answer = await mirror.archive(provider, '1.0.0', CURRENT_PLATFORM)
-    expect(answer.status).toBe(502)
+    const response = await mirror.archive(provider, '1.0.0', CURRENT_PLATFORM)
+    expect(response.status).toBe(502)
     const upstream_url = expect.stringMatching(/^https:\/\/registry\.example\.test\/releases\/.*\.zip$/)
     const error = expect.stringContaining(zip.unsafe ?? '')
-    expect(answer.json()).toMatchObject({ code: 'ARCHIVE_UNSAFE', error, upstream_url })
+    expect(response.json()).toMatchObject({ code: 'ARCHIVE_UNSAFE', error, upstream_url })
     const { sha256 } = release.package(CURRENT_PLATFORM)
-    const kept = await storedFiles(mirror)
-    expect(kept.filter((file) => file.includes(sha256) || file.includes('archives/'))).toEqual([])
-    // Its digest was right, so there is no reason to ask for another document and the bytes once more.
+    const stored = await storedFiles(mirror)
+    expect(stored.filter((file) => file.includes(sha256) || file.includes('archives/'))).toEqual([])
+    // Its digest was correct, so there is no reason to fetch the metadata and the archive again.
     expect(origin.count('archive')).toBe(1)
   })
 
-  test('is served where it is harmless, though clients may find it wrong', async () => {
+  test('an unusual but harmless unsigned archive is served, even if clients may reject it', async () => {
     await using mirror = await startMirror({ origin, config: WHEN_LISTED })
     for (const [i, zip] of safe.entries()) {
       await publish(`acme/safe-${i}`, zip)
@@ -82,41 +85,42 @@ describe('an archive that nobody signed', () => {
     }
   })
 
-  test('is refused by the checksum of its document too', async () => {
+  test('an unsafe archive is also rejected if its only checksum is in the download metadata', async () => {
     const document: Publication['document'] = ({ shasums_url: _, ...rest }) => rest
-    await publish('acme/widget', climbing, { document })
-    expect(await ask(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
+    await publish('acme/widget', pathTraversal, { document })
+    expect(await requestArchiveStatus(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
   })
 
-  test('is let in once the origin has put a harmless one in its place', async () => {
-    await publish('acme/widget', climbing)
+  test('a release is accepted once the origin replaces its unsafe archive with a harmless one', async () => {
+    await publish('acme/widget', pathTraversal)
     await using mirror = await startMirror({ origin, config: { ...WHEN_LISTED, freshness: { versions: '0s' } } })
-    expect(await ask(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
+    expect(await requestArchiveStatus(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
     await publish('acme/widget', harmless)
     await mirror.restart()
-    expect(await ask(mirror, 'acme/widget')).toEqual([200, undefined])
+    expect(await requestArchiveStatus(mirror, 'acme/widget')).toEqual([200, undefined])
   })
 })
 
 describe('the same bytes, signed at one origin and unsigned at another', () => {
   test.each(['signed', 'unsigned'])(
-    'are judged by the evidence of each, if the %s one is asked first',
+    'an unsafe archive is served only for the origin that signed it, if the %s one is requested first',
     async (first) => {
-      const zip = climbing
+      const zip = pathTraversal
       await publish(`${HOST}/acme/widget`, zip, { key: origin.key })
-      await publish(`${OTHER}/acme/widget`, climbing)
+      await publish(`${OTHER}/acme/widget`, pathTraversal)
       await using mirror = await startMirror({ origin, config: WHEN_LISTED })
-      const verdicts: Record<string, unknown> = { [HOST]: [200, undefined], [OTHER]: [502, 'ARCHIVE_UNSAFE'] }
+      const expectedByHost: Record<string, unknown> = { [HOST]: [200, undefined], [OTHER]: [502, 'ARCHIVE_UNSAFE'] }
       const order = first === 'signed' ? [HOST, OTHER, HOST] : [OTHER, HOST, OTHER]
-      for (const host of order) expect(await ask(mirror, `${host}/acme/widget`)).toEqual(verdicts[host])
+      for (const host of order)
+        expect(await requestArchiveStatus(mirror, `${host}/acme/widget`)).toEqual(expectedByHost[host])
       const { body } = await mirror.archive(`${HOST}/acme/widget`, '1.0.0', CURRENT_PLATFORM)
       expect(body.equals(zip.bytes)).toBe(true)
     },
   )
 })
 
-describe.skipIf(terraformAvailable() === undefined)('a signed archive is served as it is', () => {
-  test('and the real terraform judges it as it does straight at the origin', async () => {
+describe.skipIf(terraformAvailable() === undefined)('a signed archive', () => {
+  test('unusual signed archives are served unchanged, and terraform rejects the same ones as at the origin', async () => {
     await using mirror = await startMirror({ origin })
     const sourceOf = (i: number) => `${HOST}/case-${i}/${ODD_TYPE}`
     for (const [i, zip] of zips.entries()) {
@@ -130,10 +134,10 @@ describe.skipIf(terraformAvailable() === undefined)('a signed archive is served 
     for (const route of [direct, mirrored]) {
       await using terraform = await createWorkspace({ providers, ...route })
       const { output } = await terraform.run(['init'])
-      const refused = zips.filter((_, i) => output.includes(`Error while installing ${sourceOf(i)} v1.0.0: `))
+      const rejected = zips.filter((_, i) => output.includes(`Error while installing ${sourceOf(i)} v1.0.0: `))
       const expected = zips.filter(({ client }) => client === 'refuses')
       expect(
-        refused.map(({ name }) => name),
+        rejected.map(({ name }) => name),
         output,
       ).toEqual(expected.map(({ name }) => name))
     }

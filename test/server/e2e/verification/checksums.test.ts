@@ -31,12 +31,12 @@ function publish(publication: Partial<Publication>) {
   return origin.publish({ provider, version: '1.0.0', platforms: PLATFORMS, ...publication })
 }
 
-function platformsIn(answer: Answer): string[] {
-  expect(answer.status).toBe(200)
-  return Object.keys(answer.json().archives)
+function platformsIn(response: Answer): string[] {
+  expect(response.status).toBe(200)
+  return Object.keys(response.json().archives)
 }
 
-/** Changes the document of one platform only. */
+/** Changes the download metadata of one platform only. */
 function onlyFor(
   platform: string,
   change: (document: JsonDocument) => JsonDocument,
@@ -48,8 +48,8 @@ function without(document: JsonDocument, ...keys: string[]): JsonDocument {
   return Object.fromEntries(Object.entries(document).filter(([key]) => !keys.includes(key)))
 }
 
-describe('no platform is listed without a hash', () => {
-  test('every entry has the zh of the verified SHA256SUMS, first; and nothing of another platform', async () => {
+describe('the hashes in VERSION.json', () => {
+  test('each platform lists its own zh from the verified SHA256SUMS first, and its h1 once it is cached', async () => {
     const release = await publish({})
     const { archives } = (await mirror.version(provider, '1.0.0')).json()
     for (const { platform, sha256 } of release.packages) {
@@ -72,69 +72,75 @@ describe('no platform is listed without a hash', () => {
     expect((await lenient.archive(provider, '1.0.0', 'windows_amd64')).json().code).toBe('CHECKSUM_MISSING')
   })
 
-  test('unsigned claims help where they agree, and are dropped where they do not', async () => {
+  test('unsigned "packages" hashes are listed if they agree with SHA256SUMS, and dropped otherwise', async () => {
     const release = await publish({ packages: true })
-    const liar = onlyFor('darwin_arm64', (each) => {
+    const withWrongHashes = onlyFor('darwin_arm64', (each) => {
       const { darwin_arm64, ...others } = each.packages as Record<string, JsonDocument>
       const hashes = [`zh:${'0'.repeat(64)}`, 'h1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=']
       return { ...each, packages: { ...others, darwin_arm64: { ...darwin_arm64, hashes } } }
     })
-    await publish({ version: '1.1.0', packages: true, document: liar })
+    await publish({ version: '1.1.0', packages: true, document: withWrongHashes })
     const honest = (await mirror.version(provider, '1.0.0')).json().archives
     const { sha256, h1 } = release.package('darwin_arm64')
     expect(honest.darwin_arm64.hashes).toEqual([`zh:${sha256}`, h1])
-    const doubtful = (await mirror.version(provider, '1.1.0')).json().archives
-    expect(doubtful.darwin_arm64.hashes).toHaveLength(1)
-    expect(doubtful.linux_amd64.hashes).toHaveLength(2)
+    const conflicting = (await mirror.version(provider, '1.1.0')).json().archives
+    expect(conflicting.darwin_arm64.hashes).toHaveLength(1)
+    expect(conflicting.linux_amd64.hashes).toHaveLength(2)
     expect(origin.count('archive')).toBe(0)
     expect(mirror.logText).toContain('dropped')
   })
 })
 
-describe('a document that contradicts SHA256SUMS costs that platform only', () => {
-  test.each(['linux_amd64', 'windows_amd64'])('%s', async (platform) => {
-    const wrong = 'a'.repeat(64)
-    const document = onlyFor(platform, (each) => ({ ...each, shasum: wrong }))
-    const release = await publish({ document })
-    const others = PLATFORMS.filter((each) => each !== platform).sort()
-    expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual(others)
-    const refused = await mirror.archive(provider, '1.0.0', platform)
-    expect([refused.status, refused.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
-    expect(refused.json().error).toContain(wrong)
-    expect(refused.json().error).toContain(release.package(platform).sha256)
-    for (const each of others) expect((await mirror.archive(provider, '1.0.0', each)).status).toBe(200)
+describe('download metadata that contradicts SHA256SUMS', () => {
+  test.each(['linux_amd64', 'windows_amd64'])(
+    'only %s is rejected if its shasum contradicts SHA256SUMS, until the origin corrects it',
+    async (platform) => {
+      const wrong = 'a'.repeat(64)
+      const document = onlyFor(platform, (each) => ({ ...each, shasum: wrong }))
+      const release = await publish({ document })
+      const others = PLATFORMS.filter((each) => each !== platform).sort()
+      expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual(others)
+      const rejected = await mirror.archive(provider, '1.0.0', platform)
+      expect([rejected.status, rejected.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
+      expect(rejected.json().error).toContain(wrong)
+      expect(rejected.json().error).toContain(release.package(platform).sha256)
+      for (const each of others) expect((await mirror.archive(provider, '1.0.0', each)).status).toBe(200)
 
-    // Repaired: the same files with documents that agree.
-    const repaired = origin.fault(
-      { kind: 'download', platform },
-      { body: JSON.stringify({ ...release.document(platform), shasum: release.package(platform).sha256 }) },
-    )
-    clock.advance(60_000)
-    expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual([...PLATFORMS].sort())
-    expect((await mirror.archive(provider, '1.0.0', platform)).status).toBe(200)
-    expect(repaired.struck).toBeGreaterThan(0)
-  })
+      // The origin now serves correct metadata for the same files.
+      const repaired = origin.fault(
+        { kind: 'download', platform },
+        { body: JSON.stringify({ ...release.document(platform), shasum: release.package(platform).sha256 }) },
+      )
+      clock.advance(60_000)
+      expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual([...PLATFORMS].sort())
+      expect((await mirror.archive(provider, '1.0.0', platform)).status).toBe(200)
+      expect(repaired.struck).toBeGreaterThan(0)
+    },
+  )
 })
 
-describe('a file without a line in SHA256SUMS costs that platform only', () => {
-  test.each(['linux_amd64', 'darwin_arm64'])('%s', async (platform) => {
-    const release = await publish({ sums: (text) => text.replace(new RegExp(`^.*_${platform}\\.zip\\n`, 'm'), '') })
-    const others = PLATFORMS.filter((each) => each !== platform).sort()
-    expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual(others)
-    const refused = await mirror.archive(provider, '1.0.0', platform)
-    expect([refused.status, refused.json().code]).toEqual([502, 'CHECKSUM_MISSING'])
-    expect(refused.json().error).toContain(`no checksum entry for ${release.package(platform).filename}`)
-    for (const each of others) expect((await mirror.archive(provider, '1.0.0', each)).status).toBe(200)
-    expect(origin.count(`archive ${provider} 1.0.0 ${platform}`)).toBe(0)
-  })
+describe('a file without a line in SHA256SUMS', () => {
+  test.each(['linux_amd64', 'darwin_arm64'])(
+    'only %s is rejected if SHA256SUMS has no line for it',
+    async (platform) => {
+      const release = await publish({ sums: (text) => text.replace(new RegExp(`^.*_${platform}\\.zip\\n`, 'm'), '') })
+      const others = PLATFORMS.filter((each) => each !== platform).sort()
+      expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual(others)
+      const rejected = await mirror.archive(provider, '1.0.0', platform)
+      expect([rejected.status, rejected.json().code]).toEqual([502, 'CHECKSUM_MISSING'])
+      expect(rejected.json().error).toContain(`no checksum entry for ${release.package(platform).filename}`)
+      for (const each of others) expect((await mirror.archive(provider, '1.0.0', each)).status).toBe(200)
+      expect(origin.count(`archive ${provider} 1.0.0 ${platform}`)).toBe(0)
+    },
+  )
 })
 
-describe('the line is found by the name that the document gives', () => {
+describe('the lookup of an archive in SHA256SUMS', () => {
   test.each([
-    ['of another type', (platform: string) => `terraform-provider-other_v1.2.0_${platform}.zip`],
-    ['of no pattern at all', (platform: string) => `${platform}-build.7 (final).zip`],
+    ['of another provider type', (platform: string) => `terraform-provider-other_v1.2.0_${platform}.zip`],
+    ['that follows no convention', (platform: string) => `${platform}-build.7 (final).zip`],
     ['with a plus', (platform: string) => `widget+debug_${platform}.zip`],
-  ])('a name %s', async (_what, filename) => {
+  ])('the checksum is found for a file name %s', async (_what, filename) => {
     const release = await publish({ filename })
     expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual([...PLATFORMS].sort())
     const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
@@ -142,7 +148,7 @@ describe('the line is found by the name that the document gives', () => {
   })
 
   const digest = '0123456789abcdef'.repeat(4)
-  test('SHA256SUMS with a byte order mark, a comment, binary marks, CRLF and the line of a manifest', async () => {
+  test('SHA256SUMS may have a byte order mark, a comment, binary markers, CRLF and a manifest line', async () => {
     const manifest = `${digest}  terraform-provider-widget_1.0.0_manifest.json\n`
     const sums = (text: string) =>
       `\ufeff# checksums\n${text}${manifest}`.replaceAll('  ', ' *').replaceAll('\n', '\r\n')
@@ -152,45 +158,51 @@ describe('the line is found by the name that the document gives', () => {
     expect((await mirror.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('a name with two digests is refused', async () => {
+  test('SHA256SUMS with two digests for one file name is rejected', async () => {
     await publish({ sums: (text) => `${text}${digest}  terraform-provider-widget_1.0.0_linux_amd64.zip\n` })
-    const answer = await mirror.version(provider, '1.0.0')
-    expect([answer.status, answer.json().code]).toEqual([502, 'CHECKSUMS_INVALID'])
-    expect(answer.json().error).toContain(digest)
+    const response = await mirror.version(provider, '1.0.0')
+    expect([response.status, response.json().code]).toEqual([502, 'CHECKSUMS_INVALID'])
+    expect(response.json().error).toContain(digest)
   })
 })
 
-describe('documents that name no checksums or signature', () => {
+describe('download metadata without a checksums or signature URL', () => {
   const blanks: [string, (document: JsonDocument, key: string) => JsonDocument][] = [
     ['is empty', (document, key) => ({ ...document, [key]: '' })],
     ['is blank', (document, key) => ({ ...document, [key]: '  ' })],
     ['is null', (document, key) => ({ ...document, [key]: null })],
     ['is missing', (document, key) => without(document, key)],
   ]
-  test.each(blanks)('shasums_url %s: refused where a key is listed, nothing is fetched', async (_how, change) => {
-    await publish({ document: (each) => change(each, 'shasums_url') })
-    for (const each of [mirror, lenient]) {
-      const answer = await each.version(provider, '1.0.0')
-      expect([answer.status, answer.json().code]).toEqual([502, 'CHECKSUMS_INVALID'])
-      expect((await each.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(502)
-    }
-    expect(origin.count(`sums ${provider}`) + origin.count('archive') + origin.count('other')).toBe(0)
-  })
+  test.each(blanks)(
+    'a release with a signing key is rejected without any download if shasums_url %s',
+    async (_how, change) => {
+      await publish({ document: (each) => change(each, 'shasums_url') })
+      for (const each of [mirror, lenient]) {
+        const response = await each.version(provider, '1.0.0')
+        expect([response.status, response.json().code]).toEqual([502, 'CHECKSUMS_INVALID'])
+        expect((await each.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(502)
+      }
+      expect(origin.count(`sums ${provider}`) + origin.count('archive') + origin.count('other')).toBe(0)
+    },
+  )
 
-  test.each(blanks)('shasums_signature_url %s: refused where a key is listed', async (_how, change) => {
+  test.each(blanks)('a release with a signing key is rejected if shasums_signature_url %s', async (_how, change) => {
     await publish({ document: (each) => change(each, 'shasums_signature_url') })
-    const answer = await lenient.version(provider, '1.0.0')
-    expect([answer.status, answer.json().code]).toEqual([502, 'SIGNATURE_MISSING'])
+    const response = await lenient.version(provider, '1.0.0')
+    expect([response.status, response.json().code]).toEqual([502, 'SIGNATURE_MISSING'])
     expect(origin.count(`signature ${provider}`) + origin.count('archive')).toBe(0)
   })
 
-  test.each(blanks)('shasums_url %s and no key is listed: the shasum alone is enough', async (_how, change) => {
-    const release = await publish({ key: null, document: (each) => change(each, 'shasums_url') })
-    const { archives } = (await lenient.version(provider, '1.0.0')).json()
-    for (const { platform, sha256 } of release.packages) expect(archives[platform].hashes).toEqual([`zh:${sha256}`])
-    expect((await lenient.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
-    origin.fault({ kind: 'archive' }, { wrongBytes: true })
-    const refused = await lenient.archive(provider, '1.0.0', 'darwin_arm64')
-    expect([refused.status, refused.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
-  })
+  test.each(blanks)(
+    'a release without signing keys is verified by its shasum alone if shasums_url %s',
+    async (_how, change) => {
+      const release = await publish({ key: null, document: (each) => change(each, 'shasums_url') })
+      const { archives } = (await lenient.version(provider, '1.0.0')).json()
+      for (const { platform, sha256 } of release.packages) expect(archives[platform].hashes).toEqual([`zh:${sha256}`])
+      expect((await lenient.archive(provider, '1.0.0', 'linux_amd64')).status).toBe(200)
+      origin.fault({ kind: 'archive' }, { wrongBytes: true })
+      const rejected = await lenient.archive(provider, '1.0.0', 'darwin_arm64')
+      expect([rejected.status, rejected.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
+    },
+  )
 })

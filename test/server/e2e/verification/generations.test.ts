@@ -18,8 +18,8 @@ beforeEach(async () => {
 })
 afterEach(() => origin[Symbol.asyncDispose]())
 
-describe('the first copy of a version wins', () => {
-  test('after a re-release: the cached archive is served on, a metric and a warning tell both digests', async () => {
+describe('a version that the origin re-releases', () => {
+  test('a cached version keeps its bytes after a re-release, which is counted and logged with both digests', async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
     expect(await digestsIn(mirror)).toEqual(digestsOf(first))
@@ -39,7 +39,7 @@ describe('the first copy of a version wins', () => {
     expect(await digestsIn(mirror)).toEqual(digestsOf(first))
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(first.package('linux_amd64').sha256)
-    // Another platform of the first generation is not to be had any more; the second is not slipped in for it.
+    // The original's other platforms are no longer available, and the re-release is not substituted for them.
     const other = await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64')
     expect(other.status).toBe(502)
     expect(other.body.toString()).toContain(first.package('darwin_arm64').sha256)
@@ -50,18 +50,18 @@ describe('the first copy of a version wins', () => {
   test.each([
     ['other bytes under the same SHA256SUMS', { wrongBytes: true }],
     ['no archive any more', { status: 404 }],
-  ] as const)('after the origin has %s: the held archive is served on', async (_what, behaviour) => {
+  ] as const)('a cached archive is still served after the origin has %s', async (_what, behavior) => {
     const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
     clock.advance(24 * 60 * MINUTE)
-    origin.fault({ kind: 'archive' }, behaviour)
+    origin.fault({ kind: 'archive' }, behavior)
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(sha256(archive.body)).toBe(release.package('linux_amd64').sha256)
     expect((await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64')).status).toBe(502)
   })
 
-  test('a re-release before anybody installed it is taken, whole', async () => {
+  test('a re-release is accepted as a whole if no client has installed the version', async () => {
     const first = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
     expect(await digestsIn(mirror)).toEqual(digestsOf(first))
@@ -72,7 +72,7 @@ describe('the first copy of a version wins', () => {
     expect(sha256(archive.body)).toBe(second.package('linux_amd64').sha256)
   })
 
-  test('a re-release within the lifetime of the document is found when the archive is asked for', async () => {
+  test('a re-release is detected at the archive download, even while the cached metadata is fresh', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, now: clock.now })
     await digestsIn(mirror)
@@ -83,8 +83,8 @@ describe('the first copy of a version wins', () => {
   })
 })
 
-describe('generations are never mixed', () => {
-  /** Serves one of two whole generations, chosen again for each request. Returns how to end it. */
+describe('an origin that mixes the files of an old and a new release', () => {
+  /** Serves the old release for the requests that `choose` selects. Returns a function that clears the faults. */
   function alternate(old: Release, choose: (request: RecordedRequest) => boolean): () => void {
     const faults = old.packages.map(({ platform }) =>
       origin.fault({ kind: 'download', platform, when: choose }, { body: JSON.stringify(old.document(platform)) }),
@@ -102,13 +102,13 @@ describe('generations are never mixed', () => {
   }
 
   const mixes: [string, (request: RecordedRequest) => boolean][] = [
-    ['SHA256SUMS of the old one', ({ kind }) => kind === 'sums'],
-    ['the signature of the old one', ({ kind }) => kind === 'signature'],
-    ['one document of the old one', ({ platform }) => platform === 'linux_amd64'],
-    ['all documents of the old one', ({ kind }) => kind === 'download'],
-    ['SHA256SUMS and signature of the old one', ({ kind }) => kind !== 'download'],
+    ['the old SHA256SUMS', ({ kind }) => kind === 'sums'],
+    ['the old signature', ({ kind }) => kind === 'signature'],
+    ['the old metadata of one platform', ({ platform }) => platform === 'linux_amd64'],
+    ['the old metadata of all platforms', ({ kind }) => kind === 'download'],
+    ['the old SHA256SUMS and signature', ({ kind }) => kind !== 'download'],
   ]
-  test.each(mixes)('%s with the rest of the new one: no mixture is ever answered', async (_what, choose) => {
+  test.each(mixes)('the mirror never serves mixed digests if a re-release still has %s', async (_what, choose) => {
     const { old, current } = await publishTwice()
     await using mirror = await startMirror({ origin, now: clock.now })
     const settle = alternate(old, choose)
@@ -127,17 +127,17 @@ describe('generations are never mixed', () => {
     expect(sha256(archive.body)).toBe(current.package('linux_amd64').sha256)
   })
 
-  test('an origin that alternates with every request: what is answered verifies as a whole', async () => {
+  test('responses stay consistent while the origin alternates between an old and a new release', async () => {
     const { old, current } = await publishTwice()
     let requests = 0
     const settle = alternate(old, () => requests++ % 2 === 0)
     await using mirror = await startMirror({ origin, now: clock.now })
     const known = [old, current].map((release) => Object.values(digestsOf(release)))
     for (let round = 0; round < 5; round++) {
-      const answer = await mirror.version('acme/widget', '1.0.0')
-      expect([200, 502]).toContain(answer.status)
-      if (answer.status === 502) continue
-      const archives = Object.values<{ hashes: string[] }>(answer.json().archives)
+      const response = await mirror.version('acme/widget', '1.0.0')
+      expect([200, 502]).toContain(response.status)
+      if (response.status === 502) continue
+      const archives = Object.values<{ hashes: string[] }>(response.json().archives)
       const digests = archives.map(({ hashes }) => String(hashes[0]).slice(3))
       expect(known.some((each) => digests.every((digest) => each.includes(digest)))).toBe(true)
       const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_arm64')
@@ -152,7 +152,7 @@ describe('generations are never mixed', () => {
     }
   })
 
-  test('a mixture that is over at the second look causes no error', async () => {
+  test('outdated checksums cause no error if a retry gets the current ones', async () => {
     const { old, current } = await publishTwice()
     await using mirror = await startMirror({ origin, now: clock.now })
     const once = origin.fault({ kind: 'sums', times: 1 }, { body: old.sums })

@@ -53,7 +53,7 @@ function misbehave(random: () => number): Behaviour {
   }
 }
 
-/** Status 0: the connection was torn before the head came, as it is for a client that joins a download that just broke. */
+/** Status 0 means a reset before the headers, as for a client that joins a download that has just failed. */
 async function download(path: string, ms: number): Promise<DownloadEnd & { status: number }> {
   await new Promise((resolve) => setTimeout(resolve, ms))
   try {
@@ -65,7 +65,7 @@ async function download(path: string, ms: number): Promise<DownloadEnd & { statu
   }
 }
 
-test('whatever an origin does to an archive, nobody completes a download of other bytes than the published ones', async () => {
+test('with progressive delivery and random origin faults, no client completes a download with wrong bytes', async () => {
   const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 2 ** 32))
   console.info(`SEED=${seed}`)
   const random = createRandom(seed)
@@ -87,12 +87,12 @@ test('whatever an origin does to an archive, nobody completes a download of othe
       } else seen.torn++
     }
     origin.reset()
-    // It may join, and be torn off by, a download that the faults have struck.
+    // This request may still join a faulty download, and be aborted with it.
     for (let left = 3; (await download(path, 0)).sha256 !== archive.sha256; left--) {
       expect(left, `round ${round} never served well`).toBeGreaterThan(0)
     }
   }
   console.info(JSON.stringify(seen))
-  // The faults did strike, and what was served well was served well.
+  // The run must have included both aborted and complete downloads.
   expect(Math.min(seen.torn, seen.complete)).toBeGreaterThan(0)
 })
