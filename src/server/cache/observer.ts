@@ -2,16 +2,19 @@ import type { ErrorCode } from '../../base/errors.ts'
 import type { Authentication } from '../../terraform/protocol/authentication.ts'
 import type { Objection } from '../policy/policy.ts'
 
-/*
- * What the use cases report. The metrics implement all of it. Methods never throw, and are cheap enough to be called for every
- * single event.
+/**
+ * The events that the use cases report, all implemented by the metrics. The methods never throw, and are cheap enough
+ * to call for every event.
  */
 
 /** Fetching and verifying. */
 export interface MirrorObserver {
-  /** One platform of a release was accepted by a rule, or it or its archive was rejected for a reason. */
-  judged(verdict: Authentication['rule'] | ErrorCode): void
-  /** An origin offered other bytes for a frozen version; they were rejected. `kept` names it if clients get its first copy. */
+  /** One platform of a release was accepted by this rule, or its metadata or archive was rejected with this code. */
+  judged(result: Authentication['rule'] | ErrorCode): void
+  /**
+   * An origin offered different bytes for a frozen version, and they were rejected. `kept` is the version's name if
+   * clients still get its first copy.
+   */
   releaseChanged(kept?: string): void
   /** A download of an archive began (1) or ended (-1). */
   downloading(change: 1 | -1): void
@@ -20,7 +23,7 @@ export interface MirrorObserver {
 /** What policies hide. */
 export interface PolicyObserver {
   /** A caller requested something that a policy hides, or would hide. */
-  objected(objection: Objection): void
+  objected(violation: Objection): void
 }
 
 /** Why a file was evicted: it was unused, or an orphan, to which no record refers. */
@@ -28,7 +31,7 @@ export type EvictionReason = 'unused' | 'orphan'
 
 /** Making room on the disk. */
 export interface SpaceObserver {
-  /** One item, or one orphan, was deleted; `bytes` are the disk blocks that it freed, 0 if another item shares its blob. */
+  /** An item or an orphan was deleted. `bytes` is the freed disk space, or 0 if another item shares the blob. */
   evicted(eviction: { readonly reason: EvictionReason; readonly bytes: number }): void
   /** A download was rejected with `STORAGE_FULL`, because nothing could be evicted for it. */
   spaceRefused(): void
@@ -41,12 +44,12 @@ export interface JobObserver {
   /**
    * A job changed its state. `from` is missing for a new job, and for each unfinished job of an earlier process.
    */
-  jobMoved(move: {
+  jobMoved(change: {
     readonly kind: 'warm' | 'verify'
     readonly from?: ObservedJobState | undefined
     readonly to: ObservedJobState
   }): void
-  /** One item of a job has its outcome. Not called again for items that had theirs before a restart. */
+  /** One item of a job has finished. Not called again for items that finished before a restart. */
   jobItemSettled(item: {
     readonly kind: 'warm' | 'verify'
     readonly outcome: 'done' | 'held' | 'notPublished' | 'refused' | 'failed'

@@ -42,12 +42,12 @@ export const packageHash = z.string().transform((text, context): PackageHash => 
 })
 
 /** A canonical provider version. */
-export const version = versionSchema(parseVersion)
+export const version = createVersionSchema(parseVersion)
 
 /** A canonical module version. */
-export const moduleVersion = versionSchema(parseModuleVersion)
+export const moduleVersion = createVersionSchema(parseModuleVersion)
 
-function versionSchema(parse: (text: string) => Version | undefined) {
+function createVersionSchema(parse: (text: string) => Version | undefined) {
   return z.string().transform((text, context): Version => {
     const parsed = parse(text)
     if (parsed !== undefined) return parsed

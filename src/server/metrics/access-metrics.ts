@@ -5,19 +5,19 @@ import type { Objection } from '../policy/policy.ts'
 
 /** Metrics of credentials, policies and the configuration that has them. */
 export class AccessMetrics implements PolicyObserver {
-  readonly #refusals: Counter<'code'>
-  readonly #objections: Counter<'policy' | 'rule' | 'enforced'>
+  readonly #denials: Counter<'code'>
+  readonly #violations: Counter<'policy' | 'rule' | 'enforced'>
   readonly #reloaded: Gauge
 
   constructor(registry: Registry) {
     const registers = [registry]
-    this.#refusals = new Counter({
+    this.#denials = new Counter({
       name: 'terramirror_auth_refusals_total',
       help: 'Client requests that were denied because of their credentials or their link, by error code.',
       labelNames: ['code'],
       registers,
     })
-    this.#objections = new Counter({
+    this.#violations = new Counter({
       name: 'terramirror_policy_hidden_total',
       help: 'Requests for items that a policy rule hides, or would hide if it were enforced.',
       labelNames: ['policy', 'rule', 'enforced'],
@@ -31,13 +31,13 @@ export class AccessMetrics implements PolicyObserver {
     this.#reloaded.set(1)
   }
 
-  /** A client was not let in. */
+  /** A client was denied access. */
   refused(code: ErrorCode): void {
-    this.#refusals.inc({ code })
+    this.#denials.inc({ code })
   }
 
   objected({ policy, rule, enforced }: Objection): void {
-    this.#objections.inc({ policy, rule, enforced: String(enforced) })
+    this.#violations.inc({ policy, rule, enforced: String(enforced) })
   }
 
   /** The configuration was read again. */

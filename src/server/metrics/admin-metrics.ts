@@ -6,14 +6,14 @@ export interface AdminObserver {
   adminAnswered(response: { readonly route: string; readonly status: number; readonly seconds: number }): void
   /** A request came without a token, or with a wrong or expired one. */
   tokenRefused(reason: 'missing' | 'wrong' | 'expired'): void
-  /** A change was made that the audit log could not take. */
+  /** A change could not be written to the audit log. */
   auditFailed(): void
 }
 
 export class AdminMetrics implements AdminObserver {
   readonly #requests: Counter<'route' | 'status'>
   readonly #seconds: Histogram<'route'>
-  readonly #refusedTokens: Counter<'reason'>
+  readonly #rejectedTokens: Counter<'reason'>
   readonly #auditFailures: Counter
 
   constructor(registry: Registry) {
@@ -31,13 +31,13 @@ export class AdminMetrics implements AdminObserver {
       buckets: [0.02, 0.1, 0.5, 2, 8, 30],
       registers,
     })
-    this.#refusedTokens = new Counter({
+    this.#rejectedTokens = new Counter({
       name: 'terramirror_admin_refused_tokens_total',
       help: 'Requests to the admin API with a missing, wrong or expired token.',
       labelNames: ['reason'],
       registers,
     })
-    for (const reason of ['missing', 'wrong', 'expired'] as const) this.#refusedTokens.inc({ reason }, 0)
+    for (const reason of ['missing', 'wrong', 'expired'] as const) this.#rejectedTokens.inc({ reason }, 0)
     this.#auditFailures = new Counter({
       name: 'terramirror_audit_failures_total',
       help: 'Changes that could not be written to the audit log.',
@@ -51,7 +51,7 @@ export class AdminMetrics implements AdminObserver {
   }
 
   tokenRefused(reason: 'missing' | 'wrong' | 'expired'): void {
-    this.#refusedTokens.inc({ reason })
+    this.#rejectedTokens.inc({ reason })
   }
 
   auditFailed(): void {

@@ -63,7 +63,10 @@ export class ClientMetrics {
     this.#providers = perProvider ? new ProviderMetrics(registry) : undefined
   }
 
-  /** Totals since the start: responses that have a cache outcome, by outcome, sent bytes, and those of them that needed no download. */
+  /**
+   * Totals since startup: responses by cache outcome (if they have one), sent bytes, and sent bytes that needed no
+   * download.
+   */
   async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; hitBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
@@ -79,7 +82,7 @@ export class ClientMetrics {
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
     if (outcome === 'hit' || outcome === 'coalesced') this.#hitBytes += bytes * times
-    for (let answered = 0; answered < times; answered += 1) this.#seconds.observe({ route, outcome }, seconds)
+    for (let index = 0; index < times; index += 1) this.#seconds.observe({ route, outcome }, seconds)
     if (staleForMs !== undefined) this.#staleSeconds.observe({ route }, staleForMs / 1_000)
     // Clients can invent providers, so errors do not count.
     if (provider !== undefined && status > 0 && status < 400) {

@@ -9,8 +9,8 @@ export interface LimitedLabelsOptions {
 }
 
 /**
- * Bounds a label whose values come from clients. Beyond the limit, a new value replaces the least recently used one if that is
- * idle, and else counts as `other`.
+ * Limits the number of values of a label that clients control. At the limit, a new value replaces the least recently
+ * used value if that is idle. Otherwise it counts as `other`.
  */
 export class LimitedLabels {
   readonly #options: LimitedLabelsOptions

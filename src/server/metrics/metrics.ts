@@ -26,7 +26,7 @@ export interface Totals {
   readonly evictions: { readonly items: number; readonly bytes: number }
 }
 
-/** All metrics of Terramirror, with a file for each group. The values of every label are bounded, so clients cannot add series. */
+/** All metrics, with one file for each group. Every label has a bounded set of values, so clients cannot add series. */
 export class Metrics {
   /** The metrics of this server. `text` adds those of the process. */
   readonly registry = new Registry()
@@ -48,8 +48,8 @@ export class Metrics {
   }
 
   /**
-   * Runs `update` each time before the metrics are read, to set current values or add collected counts. It must not throw or
-   * take long.
+   * Runs `update` before every read of the metrics, to set current values or add collected counts. It must be fast and
+   * must not throw.
    */
   onRead(update: () => void | Promise<void>): void {
     this.#updates.push(update)
@@ -82,8 +82,8 @@ const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total',
 let processRegistry: Registry | undefined
 
 /**
- * The default metrics of prom-client: CPU time, memory, open files, event loop delay, garbage collection. There is one registry
- * per process, because its observers cannot be removed.
+ * The default metrics of prom-client: CPU time, memory, open files, event loop delay and garbage collection. There is
+ * one registry per process, because its observers cannot be removed.
  */
 export function processMetrics(): Registry {
   if (processRegistry === undefined) {

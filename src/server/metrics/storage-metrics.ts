@@ -20,7 +20,7 @@ export interface DiskUse {
   readonly minFree?: number | undefined
 }
 
-const DISK: readonly (readonly [keyof DiskUse, string, string])[] = [
+const DISK_GAUGES: readonly (readonly [keyof DiskUse, string, string])[] = [
   ['used', 'terramirror_disk_used_bytes', 'Disk usage of all stored files; missing until it has been measured.'],
   ['reserved', 'terramirror_disk_reserved_bytes', 'Disk space reserved for running downloads.'],
   ['limit', 'terramirror_disk_limit_bytes', 'The limit archives.maxSize; missing without one.'],
@@ -31,12 +31,12 @@ const DISK: readonly (readonly [keyof DiskUse, string, string])[] = [
 
 /** Metrics of the disk: usage, eviction, and damaged files. */
 export class StorageMetrics implements SpaceObserver, ScrubObserver {
-  /** Total size of all stored archives and evidence. */
+  /** Total size of all stored archives and verification files. */
   readonly cacheBytes: Gauge
   readonly #damaged: Counter
   readonly #evictedItems: Counter<'reason'>
   readonly #evictedBytes: Counter<'reason'>
-  readonly #spaceRefusals: Counter
+  readonly #spaceRejections: Counter
   readonly #scrubbedBytes: Counter
   readonly #scrubbedFiles: Counter<'result'>
   readonly #scrubEnded: MeasuredGauge
@@ -73,7 +73,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
       this.#evictedItems.inc({ reason }, 0)
       this.#evictedBytes.inc({ reason }, 0)
     }
-    this.#spaceRefusals = new Counter({
+    this.#spaceRejections = new Counter({
       name: 'terramirror_space_refusals_total',
       help: 'Downloads that were rejected because the disk was full and nothing could be evicted.',
       registers,
@@ -111,7 +111,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
       labelNames: ['kind'],
       registers,
     })
-    this.#disk = new Map(DISK.map(([key, name, help]) => [key, new MeasuredGauge({ name, help, registers })]))
+    this.#disk = new Map(DISK_GAUGES.map(([key, name, help]) => [key, new MeasuredGauge({ name, help, registers })]))
   }
 
   /** Counts a stored file that was found damaged. */
@@ -130,7 +130,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
   }
 
   spaceRefused(): void {
-    this.#spaceRefusals.inc()
+    this.#spaceRejections.inc()
   }
 
   scrubbed({ bytes, result }: { bytes: number; result: 'good' | 'damaged' | 'missing' }): void {

@@ -15,7 +15,7 @@ export class UpstreamMetrics implements UpstreamObserver {
   readonly #retries: Counter<'host' | 'reason'>
   readonly #inFlight: Gauge<'host'>
   readonly #failing: Gauge<'origin'>
-  readonly #lastAnswer: Gauge<'origin'>
+  readonly #lastResponse: Gauge<'origin'>
   readonly #lastError: Gauge<'origin'>
   readonly #keyExpiry: Gauge<'origin'>
   #origins: readonly string[]
@@ -68,7 +68,7 @@ export class UpstreamMetrics implements UpstreamObserver {
       labelNames: ['origin'],
       registers,
     })
-    this.#lastAnswer = new Gauge({
+    this.#lastResponse = new Gauge({
       name: 'terramirror_origin_last_answer_timestamp_seconds',
       help: 'When a configured origin last responded, in seconds since 1970; missing before its first response.',
       labelNames: ['origin'],
@@ -82,10 +82,10 @@ export class UpstreamMetrics implements UpstreamObserver {
     })
   }
 
-  /** Replaces the keys of the configured origins. One that is gone must not keep an alert firing. */
+  /** Replaces the keys of the configured origins. A removed origin must not keep an alert firing. */
   configure(origins: readonly string[]): void {
     this.#origins = origins
-    for (const gauge of [this.#failing, this.#lastAnswer, this.#lastError]) gauge.reset()
+    for (const gauge of [this.#failing, this.#lastResponse, this.#lastError]) gauge.reset()
   }
 
   sending(name: string, change: 1 | -1): void {
@@ -118,14 +118,14 @@ export class UpstreamMetrics implements UpstreamObserver {
       if (key?.expiresAt) this.#keyExpiry.set({ origin }, Date.parse(key.expiresAt) / 1_000)
       else if (key?.isUsable === false) this.#keyExpiry.set({ origin }, 0)
       this.#failing.set({ origin }, health === 'failing' || health === 'backingOff' ? 1 : 0)
-      if (lastAnswerAt !== null) this.#lastAnswer.set({ origin }, Date.parse(lastAnswerAt) / 1_000)
+      if (lastAnswerAt !== null) this.#lastResponse.set({ origin }, Date.parse(lastAnswerAt) / 1_000)
       if (lastError !== null) this.#lastError.set({ origin }, Date.parse(lastError.at) / 1_000)
     }
   }
 
   /**
-   * The `host` label for a host. Clients can invent hosts that match a pattern, so the label is the pattern itself. Origins can
-   * link to any number of other hosts; those beyond the first hundred count as `other`.
+   * Clients can invent hosts that match a pattern, so their label is the pattern itself. Origins can link to any number
+   * of other hosts, so those beyond the first hundred count as `other`.
    */
   hostLabel(host: string): string {
     const origin = findOriginKey(this.#origins, host)

@@ -2,13 +2,13 @@ import { createDeadline, type Deadline } from '../../base/concurrency/deadline.t
 import type { MirrorError } from '../../base/errors.ts'
 import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 
-/** What a use case needs to know about the request, apart from what it requests. */
+/** The deadline, hops and options of the request that a use case is serving. */
 export interface Call {
   /** When the caller must have a response. Work that others may want continues after it. */
   readonly deadline: Deadline
   /** Mirrors that the request has already passed through (see `terraform/protocol/hops.ts`). */
   readonly hops: readonly string[]
-  /** Fires when the caller loses interest, for example because a job is cancelled. Work that no one else wants stops then. */
+  /** Aborts when the caller gives up, for example because a job is canceled. Work that no one else needs then stops. */
   readonly leaving?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
@@ -16,21 +16,24 @@ export interface Call {
   readonly listedSince?: number
 }
 
-/** A call that the mirror makes for itself, or for an operator. It waits `ms` at most. */
+/** The context for a request that the mirror makes for itself or for an operator. It times out after `ms`. */
 export function ownCall(ms = DOCUMENT_LIMIT_MS): Call {
   return { deadline: createDeadline(ms), hops: [] }
 }
 
-/** A call for background work. It waits `ms` at most, and ends early when `leaving` aborts. */
+/** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
 export function originCall(leaving: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
   const { signal, remainingMs } = createDeadline(ms)
   return { deadline: { signal: AbortSignal.any([signal, leaving]), remainingMs }, hops: [], leaving }
 }
 
 /**
- * How a result came about; clients see it as `Terramirror-Cache`.
- * `hit`: from the cache. `miss`: fetched for this request. `coalesced`: fetched for another request that was already
- * running. `stale`: from the cache, because the origin could not confirm it. `negative`: not found.
+ * Where a result came from. Clients see it in the `Terramirror-Cache` header.
+ * - `hit`: from the cache.
+ * - `miss`: fetched for this request.
+ * - `coalesced`: fetched for another request that was already running.
+ * - `stale`: from the cache, because the origin could not confirm it.
+ * - `negative`: not found.
  */
 export type CacheOutcome = 'hit' | 'miss' | 'coalesced' | 'stale' | 'negative'
 
@@ -54,12 +57,12 @@ export function alsoWhile<T>(result: CacheResult<T>, condition: (() => boolean) 
   return isCurrent && condition ? { ...result, isCurrent: both(isCurrent, condition) } : result
 }
 
-/** A top-level function, so that the result does not keep the result in memory. */
+/** A top-level function, so that the closure does not retain the result's value. */
 function both(a: () => boolean, b: () => boolean): () => boolean {
   return () => a() && b()
 }
 
-/** A result that another replica can outdate at any time. `until` is a time of `performance.now()`. */
+/** Makes a result expire, because another replica can outdate it at any time. `until` is a `performance.now()` time. */
 export function currentUntil<T>(until: number, result: CacheResult<T>): CacheResult<T> {
   return until === Infinity ? result : alsoWhile(result, () => performance.now() < until)
 }

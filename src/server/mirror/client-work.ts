@@ -1,20 +1,20 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 
-/** Counts the work for origins that clients wait for, so that jobs can give way to it. */
+/** Counts the origin fetches that clients are waiting for, so that jobs can yield to them. */
 export class ClientWork {
   #running = 0
-  #none = Promise.withResolvers<void>()
+  #idle = Promise.withResolvers<void>()
 
-  /** One piece of work has begun (1), or ended (-1). */
+  /** A fetch has started (1) or ended (-1). */
   count(change: 1 | -1): void {
     this.#running += change
     if (this.#running > 0) return
-    this.#none.resolve()
-    this.#none = Promise.withResolvers()
+    this.#idle.resolve()
+    this.#idle = Promise.withResolvers()
   }
 
   /**
-   * Waits until there is none, but no longer than `maxMs`: a mirror that is always busy still gets its jobs done.
+   * Waits at most `maxMs`, so that a mirror that is always busy still gets its jobs done.
    * @throws the reason of `signal`
    */
   async giveWay({ maxMs, signal }: { maxMs: number; signal: AbortSignal }): Promise<void> {
@@ -23,7 +23,7 @@ export class ClientWork {
     const aborted = Promise.withResolvers<void>()
     const onAbort = (): void => aborted.resolve()
     signal.addEventListener('abort', onAbort, { once: true })
-    await settledWithin(Promise.race([this.#none.promise, aborted.promise]), maxMs)
+    await settledWithin(Promise.race([this.#idle.promise, aborted.promise]), maxMs)
     signal.removeEventListener('abort', onAbort)
     signal.throwIfAborted()
   }

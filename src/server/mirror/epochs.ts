@@ -9,9 +9,9 @@ export interface Epoch {
 const MAX_NAMES = 5_000
 
 /**
- * Shows when something that was made from shared data is out of date, such as a rendered document. To make it, take
- * the epoch first, then read the data. To change the data, end the epoch as soon as readers can see the change. Then
- * nothing that was read before a change passes for current after it.
+ * Invalidates values that are derived from shared data, such as rendered responses. A reader gets the epoch first, and
+ * then reads the data. A writer ends the epoch as soon as readers can see its change. That way, nothing that was read
+ * before a change counts as current after it.
  */
 export class Epochs {
   readonly #current = new LRUCache<string, { isCurrent: boolean }>({

@@ -6,11 +6,11 @@ import type { Call } from './call.ts'
 export interface FleetVersions<Address, Entry> {
   /** How long its results stay fresh. Milliseconds. */
   readonly freshForMs: number
-  /** Those that the origin's list does not have: withdrawn ones, and newer ones. Does without a bucket that fails. */
+  /** The cached versions that the origin's list lacks, because they are withdrawn or newer. Ignores bucket errors. */
   unlisted(address: Address, listed: readonly { version: Version }[], call: Call): Promise<Entry[]>
   /**
-   * All of them, while no origin gives a list. With a `failure` of the bucket, they are those of its last complete listing.
-   * `hasOwn`: this replica has cached a version itself.
+   * All cached versions, for when the origin provides no list. If the bucket fails, `failure` is set, and the entries
+   * are from its last complete listing. `hasOwn` means that this replica has cached a version itself.
    * @throws MirrorError `BUCKET_*` if the mirror is sealed and there is no such listing
    */
   all(address: Address, options: { call: Call; hasOwn: boolean }): Promise<{ entries: Entry[]; failure?: MirrorError }>

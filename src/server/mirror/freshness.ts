@@ -2,20 +2,20 @@ import type { RevalidationTimes } from '../../base/concurrency/revalidator.ts'
 import { isYoung } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
-/** How long cached documents may be used, and how long the origin may take. Times in milliseconds. */
+/** How long cached metadata may be used, and how long the origin may take. Times are in milliseconds. */
 export interface Freshness extends RevalidationTimes {
-  /** The checksums of a complete, frozen release are not fetched again. Default: they are, at every check. */
+  /** How long the checksums of a complete, frozen release are cached. By default, every check fetches them. */
   readonly releasesForMs?: number
-  /** A 404 of the origin is remembered. */
+  /** How long a 404 from the origin is cached. */
   readonly notFoundForMs: number
-  /** The longest that one refresh may take. Clients do not wait as long; the next ones find its response. */
+  /** The timeout of one refresh. Clients give up sooner, but later requests find its result in the cache. */
   readonly refreshForMs: number
 }
 
-/** The current times for an origin, or those of registries without a host. A reload may change them. */
+/** The current times for an origin. Without a host, the times for registries. A reload may change them. */
 export type FreshnessFor = (hostname?: Hostname) => Freshness
 
-/** True until something from the time `at` is `limitMs` old. A top-level function, so that the result keeps only numbers. */
+/** The check is true for `limitMs` after `at`. A top-level function, so that the closure retains only numbers. */
 export function whileYoung(at: number, limitMs: number, now: () => number): () => boolean {
   return () => isYoung(now() - at, limitMs)
 }

@@ -27,7 +27,7 @@ export interface OriginList {
   readonly problems: readonly string[]
 }
 
-/** What is remembered about a list. Times in milliseconds since 1970. */
+/** Times are in milliseconds since 1970. */
 export interface RememberedList<List> {
   /** The last response of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
   readonly found:
@@ -43,9 +43,9 @@ export interface OriginListsParts {
   readonly cache: MetadataCache
   readonly sources?: Sources
   readonly freshness: FreshnessFor
-  /** Called after a failed refresh: until `untilMs`, cached lists of this origin may be served stale without querying it. */
+  /** Called after a failed refresh. Until `untilMs`, this origin's lists may be served stale without querying it. */
   readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
-  /** Called with each list of an origin before anyone is served from it. `findBefore` reads the one that it replaces. */
+  /** Called with each list from an origin before it is served. `findBefore` reads the previous list. */
   readonly onList?: (
     address: string,
     list: OriginList,
@@ -59,28 +59,33 @@ export interface OriginListsParts {
   readonly log: Log
 }
 
-/** What the lists are of, and how to request one. */
+/** How to fetch and parse the version lists of one kind of item. */
 export interface ListKind<Address, List> {
   readonly name: 'provider' | 'module'
   readonly formatAddress: (address: Address) => string
-  /** Queries the origin. @throws MirrorError what the response of the origin means; `NOT_CACHED` if the mirror is sealed */
+  /**
+   * Queries the origin.
+   * @throws MirrorError for the origin's error response; `NOT_CACHED` if the mirror is sealed
+   */
   readonly ask: (address: Address, request: UpstreamRequest) => Promise<List>
   /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
   readonly parse: (stored: unknown) => List | undefined
-  /** Called when a new list, or a new 404, is remembered for an address. */
+  /** Called when a new list or a new 404 is cached for an address. */
   readonly onChange?: (address: Address) => void
 }
 
-/** How the names of the cached entries begin. */
-const PREFIXES = { provider: 'versions', module: 'module-versions' }
+const KEY_PREFIXES = { provider: 'versions', module: 'module-versions' }
 /** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
 const FORCED_INTERVAL_MS = 5_000
-/** How long a slow origin gets if the old list is not enough. The rest of a request's 8 seconds is left for a fleet's bucket. */
+/**
+ * How long to wait for a slow origin if the old list is not enough. The rest of a request's 8 seconds is left for a
+ * fleet's bucket.
+ */
 const MISSING_VERSION_MS = 5_000
 
 /**
- * The lists of versions that origins give. A fresh list is served from the cache. An old one is refreshed, and served
- * stale if the origin is slow or down. A 404 is remembered for a short time; an outage is never remembered as a 404.
+ * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
+ * 404 is cached briefly. An outage is never cached as a 404.
  */
 export class OriginLists<Address extends { readonly hostname: Hostname }, List extends OriginList> {
   readonly #parts: OriginListsParts
@@ -99,8 +104,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   /**
    * The list for an address, from the cache while it is fresh.
-   * @throws MirrorError the remembered 404; what the response of the origin means, and `UPSTREAM_TIMEOUT`, if nothing is
-   *   cached
+   * @throws MirrorError the cached 404; the origin's error or `UPSTREAM_TIMEOUT` if nothing is cached
    */
   get(address: Address, call: Call): Promise<CacheResult<List>> {
     return this.#get(address, call, { fromMs: call.listedSince ?? 0, isEnough: () => true })
@@ -108,8 +112,8 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   /**
    * The entry for one version. If the cached list does not have it, the origin is queried once more.
-   * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; what `get` throws; the reason of the outage
-   *   if there is only a stale list without it
+   * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; the cause of the outage if only a stale
+   *   list lacks it; any error from `get`
    */
   async getVersion(address: Address, version: Version, call: Call): Promise<List['versions'][number]> {
     const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
@@ -117,7 +121,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     let result = await this.#get(address, call, { fromMs: 0, isEnough })
     let listed = result.value.versions.find(isWanted)
     if (listed === undefined && result.outcome === 'hit') {
-      result = await this.#get(address, call, { fromMs: this.#oldestWithoutVersion(address), isEnough })
+      result = await this.#get(address, call, { fromMs: this.#getForcedRefreshCutoff(address), isEnough })
       listed = result.value.versions.find(isWanted)
     }
     if (listed !== undefined) return listed
@@ -130,14 +134,14 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /**
-   * The list as the origin gives it now; joins a refresh that is already running. Never stale.
-   * @throws MirrorError what the response of the origin means; `UPSTREAM_TIMEOUT`
+   * Fetches the origin's current list, or joins a running refresh. Never stale.
+   * @throws MirrorError the origin's error; `UPSTREAM_TIMEOUT`
    */
   async fetch(address: Address, call: Call): Promise<List> {
-    return listOf((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
+    return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
   }
 
-  /** What is remembered about a list, without querying the origin. */
+  /** The cached state of a list. Does not query the origin. */
   async remembered(address: Address): Promise<RememberedList<List>> {
     const key = this.#key(address)
     const entry = await this.#find(key)
@@ -166,19 +170,19 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     if (found && 'absent' in found && at >= fromMs && isYoung(now() - at, times.notFoundForMs)) throw found.absent
     const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
     if (at < fromMs) times.freshForMs = 0
-    if (cached && !isEnough(listOf(cached.value))) times.graceMs = MISSING_VERSION_MS
+    if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = MISSING_VERSION_MS
     const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, call))
     const current = result.outcome === 'hit' && { isCurrent: whileYoung(at, times.freshForMs, now) }
-    return { ...result, ...current, value: listOf(value) }
+    return { ...result, ...current, value: unwrapList(value) }
   }
 
   #refresh(address: Address, call: Call): Refresh<Entry<List>> {
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
-    const what = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
-    return refreshFor(call, what, (abandoned) => this.#ask(address, { hops: call.hops, abandoned }))
+    const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
+    return refreshFor(call, target, (abandoned) => this.#fetchFromOrigin(address, { hops: call.hops, abandoned }))
   }
 
-  async #ask(
+  async #fetchFromOrigin(
     address: Address,
     { hops, abandoned }: { hops: readonly string[]; abandoned: AbortSignal },
   ): Promise<Entry<List>> {
@@ -198,11 +202,11 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
         const found = (await this.#find(key))?.found
         return found && 'list' in found ? found.list : undefined
       })
-      return await this.#remember(address, { at, found: { list } })
+      return await this.#store(address, { at, found: { list } })
     } catch (error) {
       // A denial replaces the list, but is never fresh: the next request may have a new token.
-      if (isAbsence(error))
-        return await this.#remember(address, {
+      if (isNegativeResponse(error))
+        return await this.#store(address, {
           at: error.code === 'PARENT_DENIED' ? 0 : now(),
           found: { absent: error },
         })
@@ -213,7 +217,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     }
   }
 
-  async #remember(address: Address, entry: Entry<List>): Promise<Entry<List>> {
+  async #store(address: Address, entry: Entry<List>): Promise<Entry<List>> {
     const { at, found } = entry
     const stored = 'list' in found ? { at, value: found.list } : { at, absent: storeError(found.absent) }
     await this.#parts.cache.set(this.#key(address), stored)
@@ -233,11 +237,11 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       return { at, found: { list } }
     }
     const absent = 'absent' in stored ? reviveError(stored.absent) : undefined
-    return isAbsence(absent) ? { at, found: { absent } } : undefined
+    return isNegativeResponse(absent) ? { at, found: { absent } } : undefined
   }
 
-  /** The age from which a list is trusted when a version is missing in it: now, or the last refresh that this caused. */
-  #oldestWithoutVersion(address: Address): number {
+  /** A list that lacks a version is refreshed if it predates this time: now, or a recent forced refresh. */
+  #getForcedRefreshCutoff(address: Address): number {
     const key = this.#key(address)
     const now = this.#parts.now()
     const last = this.#forcedAt.get(key)
@@ -248,7 +252,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   #key(address: Address): string {
     const { name, formatAddress } = this.#kind
-    return `${PREFIXES[name]} ${formatAddress(address)}`
+    return `${KEY_PREFIXES[name]} ${formatAddress(address)}`
   }
 }
 
@@ -258,18 +262,18 @@ interface Entry<List> {
   readonly found: { readonly list: List } | { readonly absent: MirrorError }
 }
 
-function listOf<List>({ found }: Entry<List>): List {
+function unwrapList<List>({ found }: Entry<List>): List {
   if ('absent' in found) throw found.absent
   return found.list
 }
 
-function isAbsence(
+function isNegativeResponse(
   error: unknown,
 ): error is MirrorError<NotFoundCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
   return isNotFound(error) || isFromParent(error)
 }
 
-/** Undefined if no list is remembered. */
+/** Undefined if no list is cached. */
 export function listedVersions(remembered: RememberedList<OriginList>): Version[] | undefined {
   const { found } = remembered
   return found !== undefined && 'list' in found ? found.list.versions.map(({ version }) => version) : undefined

@@ -5,11 +5,11 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { Call } from './call.ts'
 
-/** How long work may wait for an origin that requests a pause, in ms. */
+/** How long to keep retrying a busy origin, in milliseconds. */
 export interface Patience {
-  /** For the end of its rate limits. */
+  /** The maximum wait for rate limits to end. */
   readonly rateLimitMs: number
-  /** For documents that take longer than a client waits. */
+  /** The maximum wait for metadata that takes longer than a client's deadline. */
   readonly slowMs: number
   /** Ends the waiting. */
   readonly signal: AbortSignal
@@ -18,29 +18,29 @@ export interface Patience {
 const MIN_PAUSE_MS = 1_000
 
 /**
- * Repeats `work` when a rate limit of the origin has ended, and while the origin is slow: its request continues, and a
- * later attempt finds the response.
- * @throws what `work` throws once the patience would be exceeded; the reason of the signal
+ * Retries `work` after a rate limit has ended, and while the origin is slow. A slow request keeps running, so a later
+ * attempt finds its response.
+ * @throws the error from `work` once a limit would be exceeded; the reason of the signal
  */
-export async function waitForOrigin<T>(work: () => Promise<T>, patience: Patience): Promise<T> {
+export async function waitForOrigin<T>(work: () => Promise<T>, limits: Patience): Promise<T> {
   const startedAt = performance.now()
   for (;;) {
     try {
       return await work()
     } catch (error) {
-      const pause = findPause(error, patience)
-      if (pause === undefined || performance.now() - startedAt + pause.ms > pause.patienceMs) throw error
-      await sleep(pause.ms, undefined, { signal: patience.signal }).catch(() => patience.signal.throwIfAborted())
+      const pause = findPause(error, limits)
+      if (pause === undefined || performance.now() - startedAt + pause.ms > pause.maxWaitMs) throw error
+      await sleep(pause.ms, undefined, { signal: limits.signal }).catch(() => limits.signal.throwIfAborted())
     }
   }
 }
 
-function findPause(error: unknown, { rateLimitMs, slowMs }: Patience): { ms: number; patienceMs: number } | undefined {
+function findPause(error: unknown, { rateLimitMs, slowMs }: Patience): { ms: number; maxWaitMs: number } | undefined {
   if (!isMirrorError(error)) return undefined
   if (error.is('UPSTREAM_RATE_LIMITED')) {
-    return { ms: Math.max(MIN_PAUSE_MS, error.fields.retryAfterMs), patienceMs: rateLimitMs }
+    return { ms: Math.max(MIN_PAUSE_MS, error.fields.retryAfterMs), maxWaitMs: rateLimitMs }
   }
-  return error.is('UPSTREAM_TIMEOUT', 'OVERLOADED') ? { ms: MIN_PAUSE_MS, patienceMs: slowMs } : undefined
+  return error.is('UPSTREAM_TIMEOUT', 'OVERLOADED') ? { ms: MIN_PAUSE_MS, maxWaitMs: slowMs } : undefined
 }
 
 /** What a caller waits for, and the origin that it comes from. */
@@ -57,13 +57,13 @@ export function slowOrigin({ name, hostname }: OriginWork): MirrorError<'UPSTREA
 
 /**
  * Waits for `work` until `signal` fires. The work itself continues.
- * @throws MirrorError `UPSTREAM_TIMEOUT`; what `work` throws
+ * @throws MirrorError `UPSTREAM_TIMEOUT`; any error from `work`
  */
-export function waitFor<T>(work: Promise<T>, signal: AbortSignal, what: OriginWork): Promise<T> {
-  return untilAborted(work, signal, () => slowOrigin(what))
+export function waitFor<T>(work: Promise<T>, signal: AbortSignal, target: OriginWork): Promise<T> {
+  return untilAborted(work, signal, () => slowOrigin(target))
 }
 
-/** A refresh on behalf of `call`. */
-export function refreshFor<T>({ deadline, leaving }: Call, what: OriginWork, fetch: Refresh<T>['fetch']): Refresh<T> {
-  return { fetch, leaving, deadline: deadline.signal, timeoutError: () => slowOrigin(what) }
+/** Describes a refresh with the deadline and the cancel signal of a request. */
+export function refreshFor<T>({ deadline, leaving }: Call, target: OriginWork, fetch: Refresh<T>['fetch']): Refresh<T> {
+  return { fetch, leaving, deadline: deadline.signal, timeoutError: () => slowOrigin(target) }
 }

@@ -3,7 +3,7 @@ import type { FleetModules } from './modules/module-fleet.ts'
 import type { FleetArchives, FleetReleases } from './providers/provider-fleet.ts'
 import type { FleetHistory } from './visibility/version-history.ts'
 
-const nothing = async (): Promise<undefined> => undefined
+const noop = async (): Promise<undefined> => undefined
 
 const versions: FleetVersions<unknown, never> = {
   freshForMs: Infinity,
@@ -12,30 +12,30 @@ const versions: FleetVersions<unknown, never> = {
 }
 
 const releases: FleetReleases = {
-  consult: (_id, _call, lookUp) => lookUp(),
+  consult: (_id, _context, lookUp) => lookUp(),
   doubt: () => false,
   checked() {},
   hasArchive: () => false,
 }
 
 const archives: FleetArchives = {
-  prepare: nothing,
-  replicate: async () => ({ uploadEarly() {}, freeze: nothing, publishInBackground() {}, [Symbol.dispose]() {} }),
-  publish: nothing,
+  prepare: noop,
+  replicate: async () => ({ uploadEarly() {}, freeze: noop, publishInBackground() {}, [Symbol.dispose]() {} }),
+  publish: noop,
 }
 
 const modules: FleetModules = {
   fetch: (_id, { locate }) => locate().then((fetchFiles) => fetchFiles()),
-  keep: nothing,
-  find: nothing,
-  obtain: nothing,
-  publish: nothing,
+  keep: noop,
+  find: noop,
+  obtain: noop,
+  publish: noop,
   used() {},
 }
 
 const history: FleetHistory = { isDue: () => false, exchange: async (_key, own, { change }) => change(own) }
 
-/** The fleet of a mirror without other replicas, so that the use cases need not tell the two apart. */
+/** Stands in for the fleet on a single mirror, so that the use cases need no special case. */
 export const SINGLE_MIRROR = {
   providerVersions: versions,
   moduleVersions: versions,

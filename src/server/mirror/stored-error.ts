@@ -5,7 +5,7 @@ export function storeError({ code, message, fields }: MirrorError): object {
   return { code, message, fields }
 }
 
-/** The inverse of `storeError`. Undefined for any other value. */
+/** The inverse of `serializeMirrorError`. Undefined for any other value. */
 export function reviveError(stored: unknown): MirrorError | undefined {
   if (isMirrorError(stored)) return stored
   if (typeof stored !== 'object' || stored === null || !('code' in stored) || !('message' in stored)) return undefined

@@ -5,7 +5,7 @@ import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { Parent } from '../upstream/parent-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 
-/** Where content that is not cached can come from. Always decided for one origin or git host, in `server/startup/foundation.ts`. */
+/** Where uncached content can come from. `server/startup/foundation.ts` decides this for each origin or git host. */
 export interface Sources {
   /** True if the origin itself must not be contacted. */
   isSealed(host: string): boolean
@@ -15,7 +15,7 @@ export interface Sources {
   readonly parentOf?: ((host: string) => Parent | undefined) | undefined
 }
 
-/** The upstream for the providers of an allowed origin; undefined exactly if `Sources.isSealed`. */
+/** The upstream for the providers of an allowed origin; undefined exactly if `UpstreamAvailability.isSealed`. */
 export type UpstreamFor = (hostname: Hostname) => ProviderUpstream | undefined
 
 /** The same for modules. */

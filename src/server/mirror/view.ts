@@ -8,18 +8,18 @@ import type { VersionConstraint } from '../../terraform/protocol/versions/versio
 import type { Objection } from '../policy/policy.ts'
 import type { CacheResult, Call } from './call.ts'
 
-/** What a caller may see: the first argument of every use case for clients. Only the entry of a use case looks at it. */
+/** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
 export interface View {
-  /** Part of the key under which rendered documents are cached. */
+  /** Part of the cache key of rendered responses. */
   readonly id: string
-  /** False for the hosts of programs, so that nothing takes a program for a provider unless it knows better. */
+  /** False for the hosts of programs, so that code must opt in to treating a program as a provider. */
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly servesPrograms?: (() => boolean) | undefined
   /** Undefined if no policy applies. */
   readonly filter?: Filter | undefined
 }
 
-/** How to get a document with a list of versions, and how to take versions out of it. */
+/** How to fetch a response that lists versions, and how to remove versions from it. */
 export interface Listing<Document> {
   readonly get: () => Promise<CacheResult<Document>>
   readonly versionsOf: (document: Document) => readonly Version[]
@@ -27,19 +27,19 @@ export interface Listing<Document> {
   readonly keep: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
 }
 
-/** The policies of a view at work. What they hide fails with the same error as what does not exist. */
+/** Applies the policies of a view. A hidden item fails with the same error as an item that does not exist. */
 export interface Filter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
   list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>>
-  /** Runs `work` if the version is visible. Without `call`, no origin is queried for it. */
+  /** Runs `work` if the version is visible. Without `context`, no origin is queried for it. */
   version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   allowsRepository(address: RepositoryAddress): boolean
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
-  /** The part of a constraint that the rules about names and version numbers allow. Undefined if there is none. Reports nothing. */
+  /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */
   narrow(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
-  /** The objections to each version, by what is known. Contacts no origin and reports nothing. */
+  /** The policy violations of each version, based on cached data. Contacts no origin and reports nothing. */
   judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>>
 }
 
@@ -58,7 +58,7 @@ export function assertProgramsServed(view: View, { name, address: { hostname } }
   throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
 }
 
-/** As `assertOriginAllowed`, for an item that may be a program. */
+/** Like `assertOriginAllowed`, for an item that may be a program. */
 export function assertServed(view: View, item: ItemAddress): void {
   const program = findProgram(formatItemAddress(item))
   if (program === undefined) assertOriginAllowed(view, item.address.hostname)
@@ -78,7 +78,7 @@ export function repositoryNotServed({ host, path }: RepositoryAddress): MirrorEr
 
 /**
  * A list with only the versions that a caller may see.
- * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if nothing of it is visible; what `listing.get` throws
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if nothing of it is visible; any error from `listing.get`
  */
 export async function listVisible<Document>(
   view: View,
@@ -92,7 +92,7 @@ export async function listVisible<Document>(
 
 /**
  * Runs `work` if a caller may see the version.
- * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; what `work` throws
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; any error from `work`
  */
 export async function ifVisible<T>(
   view: View,
@@ -104,7 +104,10 @@ export async function ifVisible<T>(
   return await (view.filter?.version(item, call, work) ?? work())
 }
 
-/** As `ifVisible` for a look into the cache: what is hidden is not found. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+/**
+ * Like `runIfVisible`, for a cache lookup. Returns undefined for a hidden version.
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`
+ */
 export async function findVisible<T>(
   view: View,
   item: ItemVersion,

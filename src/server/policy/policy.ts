@@ -13,7 +13,7 @@ import {
 const MAX_NAMED_PATTERNS = 3
 const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'providers', module: 'modules' }
 
-/** What passes: everything in `include`, or everything if there is none, except what is in `exclude`. */
+/** Allows everything in `include` (by default everything), except for matches of `exclude`. */
 export interface Selection<Pattern> {
   readonly include?: readonly Pattern[]
   readonly exclude: readonly Pattern[]
@@ -43,7 +43,7 @@ export interface Policy {
   readonly preReleases: boolean
   /** Keys are long ids or fingerprints in uppercase. */
   readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
-  /** False: what it would hide is only reported. */
+  /** If false, violations are only reported. */
   readonly enforce: boolean
 }
 
@@ -54,7 +54,7 @@ export interface Objection {
   readonly enforced: boolean
   /** For operators: it may name patterns and keys that callers must not learn. */
   readonly reason: string
-  /** When the objection ends by itself, in milliseconds since 1970. */
+  /** When the violation expires, in milliseconds since 1970. */
   readonly until?: number
 }
 
@@ -62,7 +62,7 @@ export function isEnforced({ enforced }: Objection): boolean {
   return enforced
 }
 
-/** What is known about a version. A rule does not object to what is unknown. */
+/** A version's release date and signers. An unknown value violates no rule. */
 export interface VersionFacts {
   readonly version: Version
   /** From when its age counts, in milliseconds since 1970. */
@@ -71,55 +71,59 @@ export interface VersionFacts {
   readonly signers?: readonly ({ readonly keyId: string; readonly fingerprint: string } | undefined)[] | undefined
 }
 
-/** The objections to a provider, module or program as a whole. */
+/** Checks a provider, module or program as a whole. */
 export function judgeAddress(policy: Policy, item: ItemAddress): Objection[] {
   const address = formatItemAddress(item)
   const rule = findProgram(address) ? 'programs' : SECTIONS[item.kind]
   const reason = findExclusion(policy[rule], (pattern) => matchesAddress(pattern, address))
-  return reason === undefined ? [] : [objection(policy, rule, reason)]
+  return reason === undefined ? [] : [createViolation(policy, rule, reason)]
 }
 
-/** The objections to a git repository. Letter case does not count, because many hosts ignore it. */
+/** Ignores letter case, because many git hosts do. */
 export function judgeRepository(policy: Policy, { host, path }: RepositoryAddress): Objection[] {
   const name = comparablePath(`${host}/${path}`)
   const reason = findExclusion(policy.git, (pattern) => matchesGlob(comparablePath(pattern), name))
-  return reason === undefined ? [] : [objection(policy, 'git', reason)]
+  return reason === undefined ? [] : [createViolation(policy, 'git', reason)]
 }
 
-/** The objections to one version of the provider or module with this full address, at the time `now`. */
+/** Checks one version of the provider or module with this full address, at the time `now`. */
 export function judgeVersion(policy: Policy, address: string, facts: VersionFacts, now: number): Objection[] {
   const { version, releasedAt, signers = [] } = facts
   const found: Objection[] = []
-  if (!policy.preReleases && isPrerelease(version)) found.push(objection(policy, 'preReleases', 'it is a pre-release'))
+  if (!policy.preReleases && isPrerelease(version))
+    found.push(createViolation(policy, 'preReleases', 'it is a pre-release'))
   for (const { pattern, constraint } of policy.versions) {
     if (!matchesAddress(pattern, address) || satisfies(version, constraint)) continue
-    found.push(objection(policy, 'versions', `it does not satisfy "${formatVersionConstraint(constraint)}"`))
+    found.push(createViolation(policy, 'versions', `it does not satisfy "${formatVersionConstraint(constraint)}"`))
   }
   for (const { keys } of signerRules(policy, address)) {
     const others = signers.filter(
-      (by) => !keys.some((key) => key === by?.keyId || key === by?.fingerprint.toUpperCase()),
+      (signer) => !keys.some((key) => key === signer?.keyId || key === signer?.fingerprint.toUpperCase()),
     )
     if (others.length === 0) continue
     const signed = others[0] === undefined ? 'it is not signed' : `it is signed by ${others[0].keyId}, not`
-    found.push(objection(policy, 'signers', `${signed} by ${keys.join(' or ')}`))
+    found.push(createViolation(policy, 'signers', `${signed} by ${keys.join(' or ')}`))
   }
   const age = minimumAgeOf(policy, address, version)
   if (age > 0 && releasedAt !== undefined && now < releasedAt + age) {
     const until = releasedAt + age
-    found.push({ ...objection(policy, 'minimumAge', `it is too new until ${new Date(until).toISOString()}`), until })
+    found.push({
+      ...createViolation(policy, 'minimumAge', `it is too new until ${new Date(until).toISOString()}`),
+      until,
+    })
   }
   return found
 }
 
-/** The objection to a version whose only date is that of a signature that is not valid. */
+/** Checks a version whose only date comes from an invalid signature. */
 export function judgeUnverified(policy: Policy, address: string, version: Version): Objection[] {
   const reason = 'its age is unknown, because its signature cannot be verified'
-  return minimumAgeOf(policy, address, version) > 0 ? [objection(policy, 'minimumAge', reason)] : []
+  return minimumAgeOf(policy, address, version) > 0 ? [createViolation(policy, 'minimumAge', reason)] : []
 }
 
 /**
- * How old a version of the item with this full address must be. The most specific rule wins: one with a version, then the
- * one with the fewest wildcards, then the longest age. Without `version`, it is the longest age that any version needs.
+ * The minimum age for the item with this full address. The most specific rule wins: first a rule with a version, then
+ * the fewest wildcards, then the longest age. Without `version`, returns the longest age of any version.
  */
 export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: string, version?: Version): number {
   const matching = minimumAgeFor.filter(({ pattern }) => matchesAddress(pattern, address))
@@ -155,11 +159,11 @@ export function findExclusion<Pattern extends string>(
   return `no pattern includes it (${include.slice(0, MAX_NAMED_PATTERNS).join(', ')}${more})`
 }
 
-/** An objection in words: `policies.payments.versions: it does not satisfy ">= 5.0.0"`. */
+/** For example, `policies.payments.versions: it does not satisfy ">= 5.0.0"`. */
 export function formatObjection({ policy, rule, reason }: Objection): string {
   return `${policy}.${rule}: ${reason}`
 }
 
-function objection({ name, enforce }: Policy, rule: Objection['rule'], reason: string): Objection {
+function createViolation({ name, enforce }: Policy, rule: Objection['rule'], reason: string): Objection {
   return { policy: name, rule, enforced: enforce, reason }
 }

@@ -2,7 +2,7 @@ import type { Answer } from './client.ts'
 import type { Question } from './question.ts'
 import type { TrueVersion } from './truth.ts'
 
-/** Something that a mirror must never answer. */
+/** A response that a mirror must never send. */
 export class Violation extends Error {
   override readonly name = 'Violation'
 }
@@ -28,23 +28,26 @@ export function readEntry(platform: string, entry: unknown): Entry {
 
 /** @throws Violation unless the link is relative and leads to that archive */
 export function assertLink(url: string, { provider, version }: TrueVersion, platform: string): void {
-  const place = `/providers/${provider.name}/`
-  const base = new URL(`https://mirror.test${place}${version}.json`)
+  const providerPath = `/providers/${provider.name}/`
+  const base = new URL(`https://mirror.test${providerPath}${version}.json`)
   const resolved = new URL(url, base)
   const relative = !/^[a-z][a-z0-9+.-]*:|^\//i.test(url) && !/[?#@]/.test(url)
-  const start = `${place}${version}/${platform}/`
+  const start = `${providerPath}${version}/${platform}/`
   if (relative && resolved.origin === base.origin && decodeURIComponent(resolved.pathname).startsWith(start)) return
   throw new Violation(`the link for ${platform} is ${url}`)
 }
 
-/** First byte, and the one behind the last, of an answer with a part. @throws Violation */
+/**
+ * Returns the start and the exclusive end of a partial response.
+ * @throws Violation
+ */
 export function rangeOf(header: string | undefined, bytes: Buffer): [number, number] {
   const [, first, last, size] = /^bytes (\d+)-(\d+)\/(\d+)$/.exec(header ?? '') ?? []
   if (Number(size) !== bytes.length || Number(last) >= bytes.length) throw new Violation(`Content-Range is ${header}`)
   return [Number(first), Number(last) + 1]
 }
 
-/** The JSON object of a whole answer. @throws Violation */
+/** @throws Violation unless the response is a complete JSON object */
 export function parseObject({ status, headers, body, whole }: Answer): Record<string, unknown> {
   if (!whole || headers['content-length'] !== String(body.length)) throw new Violation('a body without its length')
   if (headers['content-type'] !== 'application/json') throw new Violation(`Content-Type ${headers['content-type']}`)
@@ -52,17 +55,15 @@ export function parseObject({ status, headers, body, whole }: Answer): Record<st
     const document: unknown = JSON.parse(body.toString())
     if (isRecord(document)) return document
   } catch {
-    // Told below.
+    // Reported below.
   }
   throw new Violation(`the body of a ${status} is no JSON object: ${body.toString().slice(0, 200)}`)
 }
 
-/** True for an object that is no array. */
 export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** True for `{}`. */
 export function isEmptyRecord(value: unknown): boolean {
   return isRecord(value) && Object.keys(value).length === 0
 }

@@ -6,21 +6,24 @@ import type { Knowledge } from './knowledge.ts'
 import type { Question } from './question.ts'
 import type { Content, TrueVersion } from './truth.ts'
 
-/** Compares archives with the truth, byte for byte. */
+/** Compares served archives with the published ones, byte for byte. */
 export class ArchiveJudge {
   readonly #contents: ContentJudge
-  readonly #knowledge: Knowledge
+  readonly #cacheModel: Knowledge
 
-  constructor(contents: ContentJudge, knowledge: Knowledge) {
+  constructor(contents: ContentJudge, cacheModel: Knowledge) {
     this.#contents = contents
-    this.#knowledge = knowledge
+    this.#cacheModel = cacheModel
   }
 
-  /** Judges an archive, or a range of it, and records that it is cached from now on. @throws Violation */
-  judgeWhole(question: Question, answer: Answer, life: number): void {
-    const { status, headers, body } = answer
-    const { version, platform } = this.#servable(question)
-    const content = this.#contentOf(question, answer)
+  /**
+   * Checks an archive, or a range of it, and records that it is cached from now on.
+   * @throws Violation
+   */
+  judgeWhole(request: Question, response: Answer, life: number): void {
+    const { status, headers, body } = response
+    const { version, platform } = this.#servable(request)
+    const content = this.#findContent(request, response)
     const archive = content.archives.get(platform)
     if (archive === undefined) throw new Violation(`there is no archive for ${platform}`)
     const [start, end] = status === 200 ? [0, archive.bytes.length] : rangeOf(headers['content-range'], archive.bytes)
@@ -33,19 +36,19 @@ export class ArchiveJudge {
         `WRONG BYTES: ${body.length} bytes with SHA-256 ${digest} as ${start}-${end} of ${archive.digest}`,
       )
     }
-    this.#knowledge.noteReceived(version, { platform, content, life })
+    this.#cacheModel.noteReceived(version, { platform, content, life })
   }
 
   /** @throws Violation */
-  judgeHead(question: Question, answer: Answer): void {
-    const { headers, body } = answer
-    const { version, platform } = this.#servable(question)
-    const archive = this.#contentOf(question, answer).archives.get(platform)
+  judgeHead(request: Question, response: Answer): void {
+    const { headers, body } = response
+    const { version, platform } = this.#servable(request)
+    const archive = this.#findContent(request, response).archives.get(platform)
     const length = headers['content-length']
     if (body.length > 0) throw new Violation('an answer to HEAD has a body')
     if (length !== undefined && length !== String(archive?.bytes.length))
       throw new Violation(`Content-Length ${length}`)
-    if (length === undefined && this.#knowledge.cached(version, platform, answer.span.from)) {
+    if (length === undefined && this.#cacheModel.cached(version, platform, response.span.from)) {
       throw new Violation('a cached archive without a length')
     }
     if ((length === undefined) !== (headers['accept-ranges'] === undefined)) {
@@ -53,40 +56,51 @@ export class ArchiveJudge {
     }
   }
 
-  /** A client that left has received the beginning of the right bytes, or nothing. @throws Violation */
-  judgePart(question: Question, answer: Answer): void {
-    const { platform = '' } = question
-    if (answer.status !== 200 || answer.body.length === 0) return
-    const archive = this.#contentOf(question, answer).archives.get(platform)
-    if (archive?.bytes.subarray(0, answer.body.length).equals(answer.body) !== true) {
-      throw new Violation(`WRONG BYTES: ${answer.body.length} bytes are not the beginning of ${archive?.digest}`)
+  /**
+   * A client that disconnected must have received a prefix of the right bytes, or nothing.
+   * @throws Violation
+   */
+  judgePart(request: Question, response: Answer): void {
+    const { platform = '' } = request
+    if (response.status !== 200 || response.body.length === 0) return
+    const archive = this.#findContent(request, response).archives.get(platform)
+    if (archive?.bytes.subarray(0, response.body.length).equals(response.body) !== true) {
+      throw new Violation(`WRONG BYTES: ${response.body.length} bytes are not the beginning of ${archive?.digest}`)
     }
   }
 
-  /** A 304 or 416 speaks of an archive that the mirror may serve. @throws Violation */
-  judgeUnsent(question: Question, answer: Answer, head: boolean): void {
-    const { platform } = this.#servable(question)
-    const { bytes } = this.#contentOf(question, answer, !head).archives.get(platform) ?? {}
-    if (answer.body.length > 0) throw new Violation(`an answer ${answer.status} has a body`)
-    const range = answer.headers['content-range']
-    if (answer.status === 416 && range !== `bytes */${bytes?.length}`) throw new Violation(`Content-Range is ${range}`)
+  /**
+   * A 304 or 416 must refer to an archive that the mirror may serve.
+   * @throws Violation
+   */
+  judgeUnsent(request: Question, response: Answer, head: boolean): void {
+    const { platform } = this.#servable(request)
+    const { bytes } = this.#findContent(request, response, !head).archives.get(platform) ?? {}
+    if (response.body.length > 0) throw new Violation(`an answer ${response.status} has a body`)
+    const range = response.headers['content-range']
+    if (response.status === 416 && range !== `bytes */${bytes?.length}`)
+      throw new Violation(`Content-Range is ${range}`)
   }
 
   /**
-   * The content that an archive's ETag names, which the mirror may serve. HEAD of a cold archive tells what the evidence
-   * says, and nothing of its bytes.
+   * Finds the content for an archive's ETag, and checks that the mirror may serve it. A HEAD response for an uncached
+   * archive reflects only its checksums, not its bytes.
    */
-  #contentOf(question: Question, answer: Answer, asArchive = answer.headers['content-length'] !== undefined): Content {
-    const { version, platform } = this.#servable(question)
-    const { etag } = answer.headers
+  #findContent(
+    request: Question,
+    response: Answer,
+    asArchive = response.headers['content-length'] !== undefined,
+  ): Content {
+    const { version, platform } = this.#servable(request)
+    const { etag } = response.headers
     const digest = /^"([0-9a-f]{64})"$/.exec(etag ?? '')?.[1]
     if (digest === undefined) throw new Violation(`the ETag is ${etag}`)
-    return this.#contents.find(version, new Map([[platform, { digest }]]), { span: answer.span, asArchive })
+    return this.#contents.find(version, new Map([[platform, { digest }]]), { span: response.span, asArchive })
   }
 
-  #servable(question: Question): { version: TrueVersion; platform: string } {
-    assertNotForeign(question)
-    const { version, platform } = question
+  #servable(request: Question): { version: TrueVersion; platform: string } {
+    assertNotForeign(request)
+    const { version, platform } = request
     if (version === undefined || platform === undefined) throw new Violation('an archive of something that is none')
     return { version, platform }
   }

@@ -17,10 +17,10 @@ import type { Span } from './timeline.ts'
 import type { World } from './world.ts'
 
 const LOG_LINES = 4_000
-/** How long a process may take to start, and to end when it was told to. */
-const LIFE_CHANGE_MS = 120_000
+/** How long the process may take to start, stop or execute a command. */
+const PROCESS_TIMEOUT_MS = 120_000
 
-/** A mirror as a process, through all of its lives over one data folder. */
+/** A mirror process that can be restarted on the same data directory. Each run of the process is one "life". */
 export class ChaosMirror implements AsyncDisposable {
   readonly folder: string
   /** Set when the process has ended by itself. */
@@ -30,22 +30,22 @@ export class ChaosMirror implements AsyncDisposable {
   readonly #machine: MachineWatch
   readonly #history = new MirrorHistory()
   readonly #waiting = new Map<number, (result: unknown) => void>()
-  #orders = 0
+  #commandCount = 0
   #child: ChildProcess | undefined
   #client: Client | undefined
   #expectsEnd = false
 
-  private constructor(folder: string, { origin, machine }: World) {
-    this.folder = folder
+  private constructor(directory: string, { origin, machine }: World) {
+    this.folder = directory
     this.#origin = origin
     this.#machine = machine
   }
 
-  /** Prepares a folder; `start` comes next. */
+  /** Prepares the directory. Call `start` next. */
   static async create(world: World): Promise<ChaosMirror> {
-    const folder = await mkdtemp(join(tmpdir(), 'chaos-mirror-'))
-    await writeFile(join(folder, 'origin-ca.pem'), world.origin.caPem)
-    return new ChaosMirror(folder, world)
+    const directory = await mkdtemp(join(tmpdir(), 'chaos-mirror-'))
+    await writeFile(join(directory, 'origin-ca.pem'), world.origin.caPem)
+    return new ChaosMirror(directory, world)
   }
 
   get dataDir(): string {
@@ -84,8 +84,8 @@ export class ChaosMirror implements AsyncDisposable {
     })
     this.#child = child
     this.#machine.follow(this.pid)
-    child.stderr?.on('data', (chunk: Buffer) => this.#keepLog(chunk))
-    child.once('exit', (code, signal) => this.#noteEnd(child, `code ${code}, signal ${signal}`))
+    child.stderr?.on('data', (chunk: Buffer) => this.#appendLog(chunk))
+    child.once('exit', (code, signal) => this.#onExit(child, `code ${code}, signal ${signal}`))
     const started = Promise.withResolvers<{ url: string; caFile: string }>()
     child.on('message', (message: { id?: number; result?: unknown; url?: string; caFile?: string }) => {
       const { id, url, caFile } = message
@@ -94,17 +94,17 @@ export class ChaosMirror implements AsyncDisposable {
       this.#waiting.get(id)?.(message.result)
       this.#waiting.delete(id)
     })
-    const { url, caFile } = await this.#within(started.promise, child, 'start')
+    const { url, caFile } = await this.#withTimeout(started.promise, child, 'start')
     this.#client = new Client(url, await readFile(caFile, 'utf8'))
     await this.#history.noteUp()
   }
 
-  /** Stops the process in good order, with a disk that can be read. It must end by itself, with code 0. */
+  /** Stops the process gracefully, with a readable disk. It must exit by itself, with code 0. */
   async stop(): Promise<void> {
     if (this.#history.diskTrouble === 'unreadable') await this.setDisk({ kind: 'none' })
     await this.#endWith('stop', async (child) => {
-      this.#tell({ order: 'stop', graceMs: 3_000 }).catch(() => undefined)
-      const [code] = await this.#within(once(child, 'exit'), child, 'end')
+      this.#sendCommand({ order: 'stop', graceMs: 3_000 }).catch(() => undefined)
+      const [code] = await this.#withTimeout(once(child, 'exit'), child, 'end')
       if (code !== 0) throw new Error(`the mirror ended with code ${code} when it was stopped`)
     })
   }
@@ -119,30 +119,30 @@ export class ChaosMirror implements AsyncDisposable {
   }
 
   setClock(aheadMs: number): Promise<unknown> {
-    return this.#tell({ order: 'clock', aheadMs })
+    return this.#sendCommand({ order: 'clock', aheadMs })
   }
 
   /** The disk behaves like this until the next call, or the end of the process. */
   async setDisk(fault: DiskFault): Promise<void> {
-    const tell = (): Promise<unknown> => this.#tell({ order: 'disk', fault })
-    if (fault.kind === 'none') await this.#history.endDiskTrouble(tell)
-    else if (this.#history.diskTrouble === undefined) await this.#history.beginDiskTrouble(fault.kind, tell)
+    const apply = (): Promise<unknown> => this.#sendCommand({ order: 'disk', fault })
+    if (fault.kind === 'none') await this.#history.endDiskTrouble(apply)
+    else if (this.#history.diskTrouble === undefined) await this.#history.beginDiskTrouble(fault.kind, apply)
   }
 
   async usage(): Promise<Usage> {
-    return (await this.#tell({ order: 'usage' })) as Usage
+    return (await this.#sendCommand({ order: 'usage' })) as Usage
   }
 
   /** Where the file descriptors of the process lead. */
   async openFiles(): Promise<string[]> {
-    const folder = `/proc/${this.pid}/fd`
-    const names = await readdir(folder)
-    return Promise.all(names.map((name) => readlink(join(folder, name)).catch(() => 'gone')))
+    const directory = `/proc/${this.pid}/fd`
+    const names = await readdir(directory)
+    return Promise.all(names.map((name) => readlink(join(directory, name)).catch(() => 'gone')))
   }
 
-  async ask(path: string, ask?: Ask): Promise<Answer> {
+  async ask(path: string, options?: Ask): Promise<Answer> {
     const client = this.#client
-    if (client !== undefined) return client.ask(path, ask)
+    if (client !== undefined) return client.ask(path, options)
     const now = performance.now()
     const nothing = { status: 0, headers: {}, body: Buffer.alloc(0), whole: false, left: false }
     return { ...nothing, span: { from: now, to: now }, trouble: 'the mirror does not run' }
@@ -153,7 +153,7 @@ export class ChaosMirror implements AsyncDisposable {
     this.#client?.close()
   }
 
-  /** How a question met it that was asked and answered in that span. */
+  /** The state of the mirror during a request. */
   circumstances(span: Span): Circumstances {
     return this.#history.circumstances(span)
   }
@@ -177,29 +177,29 @@ export class ChaosMirror implements AsyncDisposable {
     await this.#history.endDiskTrouble(async () => undefined)
   }
 
-  #tell(order: Order): Promise<unknown> {
+  #sendCommand(command: Order): Promise<unknown> {
     const child = this.#child
     if (child === undefined) return Promise.resolve(undefined)
-    this.#orders += 1
-    const id = this.#orders
-    return this.#within(
+    this.#commandCount += 1
+    const id = this.#commandCount
+    return this.#withTimeout(
       new Promise((resolve) => {
         this.#waiting.set(id, resolve)
-        child.send({ id, ...order })
+        child.send({ id, ...command })
       }),
       child,
-      `obey ${order.order}`,
+      `obey ${command.order}`,
     )
   }
 
-  async #within<T>(work: Promise<T>, child: ChildProcess, what: string): Promise<T> {
+  async #withTimeout<T>(work: Promise<T>, child: ChildProcess, what: string): Promise<T> {
     const late = Promise.withResolvers<never>()
     const fail = (why: string) => (): void => {
       late.reject(new Error(`the mirror did not ${what}: ${why}\n${this.#log.slice(-10).join('\n')}`))
     }
-    const timer = setTimeout(fail(`${LIFE_CHANGE_MS} ms passed`), LIFE_CHANGE_MS)
+    const timer = setTimeout(fail(`${PROCESS_TIMEOUT_MS} ms passed`), PROCESS_TIMEOUT_MS)
     const ended = fail('it ended')
-    // An end with a code is what `stop` waits for.
+    // `stop` expects the exit.
     if (what !== 'end') child.once('exit', ended)
     try {
       return await Promise.race([work, late.promise])
@@ -209,11 +209,11 @@ export class ChaosMirror implements AsyncDisposable {
     }
   }
 
-  #noteEnd(child: ChildProcess, how: string): void {
+  #onExit(child: ChildProcess, how: string): void {
     if (this.#child === child && !this.#expectsEnd) this.crash = how
   }
 
-  #keepLog(chunk: Buffer): void {
+  #appendLog(chunk: Buffer): void {
     this.#log.push(...chunk.toString().split('\n').filter(Boolean))
     if (this.#log.length > 2 * LOG_LINES) this.#log.splice(0, this.#log.length - LOG_LINES)
   }
@@ -231,7 +231,7 @@ export class ChaosMirror implements AsyncDisposable {
       listen: { port: 0 },
       dataDir: './data',
       mode: sealed ? 'sealed' : 'online',
-      // Real timers, not the clock: silence is found out soon, so that thousands of steps fit in a few minutes.
+      // This timeout uses real time. It is short, so that thousands of steps fit in a few minutes.
       upstream: { retries: 1, idleTimeout: '1500ms' },
       log: { format: 'json', level: 'info' },
       origins,

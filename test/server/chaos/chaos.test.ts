@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest'
 import { run } from './run.ts'
 
-/** Always the same ones; `npm run soak` takes others, for as long as it is told. */
+/** These seeds are fixed. `npm run soak` tries others. */
 const SEEDS = process.env.HEAVY === undefined ? [11] : [11, 12]
 const STEPS = process.env.HEAVY === undefined ? 500 : 1_000
 
-describe.concurrent('whatever clients, origin, clock, disk and kills do', () => {
+describe.concurrent('random client, origin, clock, disk and process faults', () => {
   test.each(SEEDS)(
-    'no wrong byte, no outage told as absence or the reverse, no leak: seed %i',
+    'the mirror serves no wrong byte, never confuses an outage with a 404, and leaks nothing (seed %i)',
     { timeout: 900_000 },
     async (seed) => {
       const report = await run({ seed, steps: STEPS })

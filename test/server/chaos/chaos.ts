@@ -20,15 +20,14 @@ export interface ChaosParts {
   readonly judge: Judge
 }
 
-/** How a question is put. */
 export interface Pose extends Ask {
-  /** Do not wait: the steps that follow happen while the answer is on its way. */
+  /** Does not wait for the response, so the following steps overlap with the request. */
   readonly background?: boolean
-  /** Instead of the path that the question has by its terms. */
+  /** Overrides the request's usual path. */
   readonly path?: string
 }
 
-/** A run: the parts, the questions under way, and the first violation. */
+/** The state of a chaos test: its parts, the pending requests, and the first violation. */
 export class Chaos {
   readonly random: Random
   readonly world: World
@@ -37,12 +36,12 @@ export class Chaos {
   readonly judge: Judge
   /** What was done, a line each. */
   readonly trail: string[] = []
-  /** Answers by route and status. */
+  /** Response counts by route and status. */
   readonly answers: Record<string, number> = {}
-  /** Blobs that were damaged on purpose: until they are found out, they may lie there. */
+  /** Blobs that were damaged on purpose. They may stay on disk until the mirror detects the damage. */
   readonly damagedDigests = new Set<string>()
   violation: string | undefined
-  /** Words by which the mirror's log lines about the violation are found. */
+  /** Search terms for the mirror's log lines about the violation. */
   subject: readonly string[] | undefined
   step = 0
   readonly #pending = new Set<Promise<unknown>>()
@@ -65,58 +64,58 @@ export class Chaos {
     if (this.trail.length > 400) this.trail.splice(0, 200)
   }
 
-  /** Asks a question and judges the answer. Resolves with the answer, or at once if it runs in the background. */
-  async pose(question: Question, options: Pose = {}): Promise<Answer | undefined> {
-    const { background = false, path = pathOf(question), ...ask } = options
-    const label = `${ask.method ?? 'GET'} ${path}${describe(ask)}`
+  /** Sends a request and checks the response. A background request resolves without waiting for it. */
+  async pose(request: Question, options: Pose = {}): Promise<Answer | undefined> {
+    const { background = false, path = pathOf(request), ...clientOptions } = options
+    const label = `${clientOptions.method ?? 'GET'} ${path}${describe(clientOptions)}`
     this.note(`${label}${background ? ' (background)' : ''}`)
-    if (question.route === 'archive' && question.version !== undefined) this.knowledge.noteAsked(question.version)
-    const asked = this.step
-    const work = this.mirror.ask(path, ask).then((answer) => {
-      this.#count(question, answer)
+    if (request.route === 'archive' && request.version !== undefined) this.knowledge.noteAsked(request.version)
+    const startStep = this.step
+    const work = this.mirror.ask(path, clientOptions).then((response) => {
+      this.#count(request, response)
       try {
-        this.judge.judge(question, answer, ask.method === 'HEAD')
+        this.judge.judge(request, response, clientOptions.method === 'HEAD')
       } catch (error) {
         if (!(error instanceof Violation)) throw error
-        const history = question.version === undefined ? '' : `\n  published: ${historyOf(question.version)}`
-        const at = `${(answer.span.from / 1_000).toFixed(2)}-${(answer.span.to / 1_000).toFixed(2)}`
+        const history = request.version === undefined ? '' : `\n  published: ${historyOf(request.version)}`
+        const at = `${(response.span.from / 1_000).toFixed(2)}-${(response.span.to / 1_000).toFixed(2)}`
         this.fail(
-          `step ${asked}: ${label} at ${at}\n  ${error.message}\n  got ${summarise(answer)}${history}`,
-          question,
+          `step ${startStep}: ${label} at ${at}\n  ${error.message}\n  got ${summarize(response)}${history}`,
+          request,
         )
       }
-      return answer
+      return response
     })
     if (!background) return work
-    this.#besides(work)
+    this.#runInBackground(work)
     while (this.#pending.size > MAX_PENDING) await Promise.race(this.#pending)
     return undefined
   }
 
   /** Runs work during the following steps; `drain` waits for it. */
-  #besides(work: Promise<unknown>): void {
+  #runInBackground(work: Promise<unknown>): void {
     const tracked: Promise<unknown> = work
       .catch((error: unknown) => this.fail(`the test itself failed: ${String(error)}`))
       .finally(() => this.#pending.delete(tracked))
     this.#pending.add(tracked)
   }
 
-  /** Asks for a path that has one right answer whatever the world is like. */
-  async expectStatus(path: string, expected: readonly number[], ask: Ask = {}): Promise<Answer> {
-    this.note(`${ask.method ?? 'GET'} ${path} (expecting ${expected.join(' or ')})`)
-    const answer = await this.mirror.ask(path, ask)
-    const count = `fixed ${answer.status}`
+  /** Requests a path whose status does not depend on the state of the test. */
+  async expectStatus(path: string, expected: readonly number[], clientOptions: Ask = {}): Promise<Answer> {
+    this.note(`${clientOptions.method ?? 'GET'} ${path} (expecting ${expected.join(' or ')})`)
+    const response = await this.mirror.ask(path, clientOptions)
+    const count = `fixed ${response.status}`
     this.answers[count] = (this.answers[count] ?? 0) + 1
-    if (!expected.includes(answer.status)) this.fail(`${path}: expected ${expected}, got ${summarise(answer)}`)
-    return answer
+    if (!expected.includes(response.status)) this.fail(`${path}: expected ${expected}, got ${summarize(response)}`)
+    return response
   }
 
-  /** Waits until no question is under way. */
+  /** Waits until no request is pending. */
   async drain(): Promise<void> {
     while (this.#pending.size > 0) await Promise.all(this.#pending)
   }
 
-  /** Notes a violation; the first one counts. */
+  /** Records a violation. Only the first one is kept. */
   fail(text: string, about?: Question): void {
     if (this.violation !== undefined) return
     this.violation = text
@@ -130,9 +129,9 @@ export class Chaos {
   }
 }
 
-/** All that the origin published as a version, for people. */
+/** Describes everything that the origin has published for a version, for failure reports. */
 export function historyOf({ editions, listed }: TrueVersion): string {
-  const at = (moment: number): string => (Number.isFinite(moment) ? (moment / 1_000).toFixed(2) : 'now')
+  const at = (time: number): string => (Number.isFinite(time) ? (time / 1_000).toFixed(2) : 'now')
   const lines = editions.map(
     ({ content, platforms, verdict, signed, refusedPlatforms, period }) =>
       `${at(period.from)}-${at(period.to)} ${content.name} ${verdict}${signed ? ', signed' : ''}: ${platforms}` +
@@ -143,11 +142,11 @@ export function historyOf({ editions, listed }: TrueVersion): string {
 
 function describe({ headers, leaveAfterBytes, leaveAfterMs, pauseMs }: Ask): string {
   const facts = { ...headers, leaveAfterBytes, leaveAfterMs, pauseMs }
-  const told = Object.entries(facts).filter(([, value]) => value !== undefined)
-  return told.map(([name, value]) => ` ${name}=${value}`).join('')
+  const defined = Object.entries(facts).filter(([, value]) => value !== undefined)
+  return defined.map(([name, value]) => ` ${name}=${value}`).join('')
 }
 
-function summarise({ status, headers, body, trouble, span }: Answer): string {
+function summarize({ status, headers, body, trouble, span }: Answer): string {
   const outcome = headers['terramirror-cache'] ?? '-'
   const text = headers['content-type'] === 'application/json' ? body.toString().slice(0, 1_200) : `${body.length} bytes`
   const tookMs = Math.round(span.to - span.from)

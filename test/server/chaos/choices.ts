@@ -19,23 +19,22 @@ const PROVIDERS = [
 
 export const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64', 'freebsd_386'] as const
 
-/** A question that a client may ask; sometimes for what was never there. */
+/** Some requests are for items that were never published. */
 export function chooseQuestion(chaos: Chaos, route: Question['route']): Question {
   const { random } = chaos
   const kind = random.weighted({ published: 88, unpublished: 8, foreign: 4 })
-  if (kind === 'foreign') return foreignQuestion(route, random.int(1, 50))
+  if (kind === 'foreign') return createUnservedHostRequest(route, random.int(1, 50))
   const provider =
     kind === 'published' ? choosePublished(chaos) : new TrueProvider(`${host(chaos)}/ghost/g${random.int(1, 30)}`)
   if (route === 'index') return { route, provider, foreign: false, version: undefined, platform: undefined }
   return chooseFrom(chaos, route, provider)
 }
 
-/** A question about a version of one provider. */
 export function chooseFrom(chaos: Chaos, route: 'document' | 'archive', provider: TrueProvider): Question {
   const { random } = chaos
   const known = [...provider.versions.values()]
   const version =
-    known.length > 0 && random.chance(0.92) ? random.pickLate(known) : unheardOf(provider, random.int(1, 20))
+    known.length > 0 && random.chance(0.92) ? random.pickLate(known) : createUnknownVersion(provider, random.int(1, 20))
   return {
     route,
     provider,
@@ -56,7 +55,6 @@ export function choosePublished({ random, world }: Chaos): TrueProvider {
   return random.pick(world.providers)
 }
 
-/** A provider to publish something at. */
 export function chooseProvider({ random, world }: Chaos): TrueProvider {
   return world.provider(random.pick(PROVIDERS))
 }
@@ -100,7 +98,7 @@ export function chooseSize({ random }: Chaos, { type }: TrueProvider): Size {
   return random.weighted({ small: 80, large: 10, 'no zip': 10 })
 }
 
-function foreignQuestion(route: Question['route'], number: number): Question {
+function createUnservedHostRequest(route: Question['route'], number: number): Question {
   const provider = new TrueProvider(`foreign${number}.example.test/acme/widget`)
   const version = route === 'index' ? undefined : new TrueVersion(provider, '1.0.0', '1.0.0')
   return { route, provider, foreign: true, version, platform: route === 'archive' ? 'linux_amd64' : undefined }
@@ -110,6 +108,6 @@ function host({ random, world }: Chaos): string {
   return random.pick(world.hosts)
 }
 
-function unheardOf(provider: TrueProvider, number: number): TrueVersion {
+function createUnknownVersion(provider: TrueProvider, number: number): TrueVersion {
   return new TrueVersion(provider, `9.9.${number}`, `9.9.${number}`)
 }

@@ -2,26 +2,24 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent, request } from 'node:https'
 import type { Span } from './timeline.ts'
 
-/** How a client asks, and how it behaves. */
 export interface Ask {
   readonly method?: string
   readonly headers?: Record<string, string>
-  /** Breaks the connection when it has received so many bytes of the body; 0: as soon as the head is in. */
+  /** Disconnects after this many bytes of the body. With 0, right after the headers. */
   readonly leaveAfterBytes?: number
-  /** Breaks the connection after this time, whatever has come. */
+  /** Disconnects after this time. */
   readonly leaveAfterMs?: number
-  /** Takes nothing for this long before it reads the body. */
+  /** Waits this long before it reads the body. */
   readonly pauseMs?: number
 }
 
-/** What came back. */
 export interface Answer {
   readonly span: Span
-  /** 0 if no answer came. */
+  /** 0 if there was no response. */
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly body: Buffer
-  /** The body ended as HTTP says. */
+  /** The body arrived completely. */
   readonly whole: boolean
   /** The client broke the connection itself. */
   readonly left: boolean
@@ -29,7 +27,7 @@ export interface Answer {
   readonly trouble: string | undefined
 }
 
-/** A client of one life of a mirror, which keeps its connections. The caller closes it. */
+/** A keep-alive client for one run of the mirror process. The caller closes it. */
 export class Client {
   readonly #agent: HttpsAgent
   readonly #port: number
@@ -41,8 +39,8 @@ export class Client {
     this.#agent = new HttpsAgent({ keepAlive: true, maxSockets: 64 })
   }
 
-  /** Sends a path exactly as given. Never rejects: what went wrong is part of the answer. */
-  ask(path: string, ask: Ask = {}): Promise<Answer> {
+  /** Sends a path exactly as given. Never rejects: errors are part of the result. */
+  ask(path: string, options: Ask = {}): Promise<Answer> {
     const from = performance.now()
     const chunks: Buffer[] = []
     let response: IncomingMessage | undefined
@@ -69,12 +67,12 @@ export class Client {
         servername: 'localhost',
         port: this.#port,
         path,
-        method: ask.method ?? 'GET',
+        method: options.method ?? 'GET',
         ca: this.#caPem,
         agent: this.#agent,
-        headers: { host: `localhost:${this.#port}`, ...ask.headers },
+        headers: { host: `localhost:${this.#port}`, ...options.headers },
       })
-      const timer = ask.leaveAfterMs === undefined ? undefined : setTimeout(leave, ask.leaveAfterMs)
+      const timer = options.leaveAfterMs === undefined ? undefined : setTimeout(leave, options.leaveAfterMs)
       sent.once('close', () => clearTimeout(timer))
       sent.on('error', (error) => finish(String(error)))
       sent.once('response', (incoming) => {
@@ -86,12 +84,12 @@ export class Client {
           incoming.on('data', (chunk: Buffer) => {
             chunks.push(chunk)
             received += chunk.length
-            if (ask.leaveAfterBytes !== undefined && received >= ask.leaveAfterBytes) leave()
+            if (options.leaveAfterBytes !== undefined && received >= options.leaveAfterBytes) leave()
           })
         }
-        if (ask.leaveAfterBytes === 0) leave()
-        else if (ask.pauseMs === undefined) read()
-        else setTimeout(read, ask.pauseMs)
+        if (options.leaveAfterBytes === 0) leave()
+        else if (options.pauseMs === undefined) read()
+        else setTimeout(read, options.pauseMs)
       })
       sent.end()
     })

@@ -4,16 +4,17 @@ import { isZip } from './question.ts'
 import type { Span } from './timeline.ts'
 import type { Content, Edition, TrueVersion } from './truth.ts'
 
-/** Finds what digests belong to, and whether the mirror may serve that. */
+/** Finds the published content that digests belong to, and checks that the mirror may serve it. */
 export class ContentJudge {
-  readonly #knowledge: Knowledge
+  readonly #cacheModel: Knowledge
 
-  constructor(knowledge: Knowledge) {
-    this.#knowledge = knowledge
+  constructor(cacheModel: Knowledge) {
+    this.#cacheModel = cacheModel
   }
 
   /**
-   * The one content that all these digests belong to, published and acceptable at the time, and the pinned one.
+   * Finds the content that has all these digests. It must have been published and acceptable at the time, and must
+   * match the frozen content.
    * @throws Violation if there is none
    */
   find(
@@ -39,18 +40,18 @@ export class ContentJudge {
       throw new Violation(`no acceptable edition of ${version.name} has all of ${digests.join(', ')}`)
     }
     // An archive that was served may not change: one of two different contents is wrong.
-    const pinned = this.#knowledge.pinned(version, asArchive ? undefined : span.from)
+    const pinned = this.#cacheModel.pinned(version, asArchive ? undefined : span.from)
     if (pinned !== undefined && pinned !== fitting.content) {
       throw new Violation(`${version.name} is pinned to ${pinned.name}, and this is ${fitting.content.name}`)
     }
     return fitting.content
   }
 
-  #mayAccept(version: TrueVersion, edition: Edition, how: { span: Span; asArchive: boolean }): boolean {
-    if (edition.period.from > how.span.to) return false
+  #mayAccept(version: TrueVersion, edition: Edition, options: { span: Span; asArchive: boolean }): boolean {
+    if (edition.period.from > options.span.to) return false
     if (edition.verdict !== 'unsigned') return edition.verdict === 'accepted'
     // An archive with only a checksum must at least unpack.
-    if (how.asArchive && !isZip(edition)) return false
-    return this.#knowledge.mayAcceptUnsigned(version, edition, how.span.to)
+    if (options.asArchive && !isZip(edition)) return false
+    return this.#cacheModel.mayAcceptUnsigned(version, edition, options.span.to)
   }
 }

@@ -4,14 +4,13 @@ import type { Chaos } from './chaos.ts'
 import { choosePlatform, choosePublished } from './choices.ts'
 import type { TrueVersion } from './truth.ts'
 
-/** Where a blob lies in a data folder. */
 export function blobFile(dataDir: string, digest: string): string {
   return join(dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)
 }
 
 /**
- * Damages something in the data folder. While the mirror runs, only in ways that the file system shows: a bit that
- * flips and leaves the time of the file as it was is found by the check at the next start. Nothing may be under way.
+ * Damages something in the data directory. No request may be pending. While the mirror runs, the damage is visible in
+ * the file's metadata, because a bit flip that keeps the mtime is only detected after the next start.
  */
 export async function damage(chaos: Chaos): Promise<void> {
   const { random } = chaos
@@ -35,7 +34,7 @@ async function damageBlob(chaos: Chaos, version: TrueVersion): Promise<void> {
   knowledge.loseBlob(digest)
   chaos.damagedDigests.add(digest)
   if (how === 'flip a bit') await flipBit(file, { keepTime: !mirror.running })
-  else await hurt(file, how)
+  else await damageFile(file, how)
 }
 
 async function damageRecord(chaos: Chaos, version: TrueVersion): Promise<void> {
@@ -45,30 +44,30 @@ async function damageRecord(chaos: Chaos, version: TrueVersion): Promise<void> {
   const how = random.pick(['cut', 'empty', 'delete'] as const)
   chaos.note(`damage the record of ${version.name}: ${record} ${record === 'archive' ? platform : ''}: ${how}`)
   const name = record === 'archive' ? join('archives', platform) : record
-  const file = join(providerFolder(mirror.dataDir, version), 'versions', version.version, `${name}.json`)
+  const file = join(providerDirectory(mirror.dataDir, version), 'versions', version.version, `${name}.json`)
   if (!(await exists(file))) return
   knowledge.loseRecord(version, record === 'archive' ? { archive: platform } : record, mirror.life)
-  await hurt(file, how)
+  await damageFile(file, how)
 }
 
 async function damageTrust(chaos: Chaos, version: TrueVersion): Promise<void> {
   const { mirror, knowledge } = chaos
   chaos.note(`damage the record of trust in ${version.provider.name}`)
-  const file = join(providerFolder(mirror.dataDir, version), 'trust.json')
+  const file = join(providerDirectory(mirror.dataDir, version), 'trust.json')
   if (!(await exists(file))) return
   knowledge.loseTrust(version.provider, mirror.life)
-  await hurt(file, 'empty')
+  await damageFile(file, 'empty')
 }
 
-/** What may be lost: lists and discovery documents. */
+/** Damages the data that is safe to lose: version lists and discovery documents. */
 async function loseLists(chaos: Chaos): Promise<void> {
   const { mirror, random } = chaos
   chaos.note('damage all lists')
   chaos.knowledge.loseList()
-  const folder = join(mirror.dataDir, 'metadata')
+  const directory = join(mirror.dataDir, 'metadata')
   const how = random.pick(['cut', 'empty', 'delete'] as const)
-  for (const shard of await readdir(folder)) {
-    for (const name of await readdir(join(folder, shard))) await hurt(join(folder, shard, name), how)
+  for (const shard of await readdir(directory)) {
+    for (const name of await readdir(join(directory, shard))) await damageFile(join(directory, shard, name), how)
   }
 }
 
@@ -90,19 +89,19 @@ async function flipBit(file: string, { keepTime }: { keepTime: boolean }): Promi
   if (keepTime) await utimes(file, atime, mtime)
 }
 
-async function hurt(file: string, how: 'cut' | 'empty' | 'delete'): Promise<void> {
+async function damageFile(file: string, how: 'cut' | 'empty' | 'delete'): Promise<void> {
   if (how === 'delete') return rm(file, { force: true })
   await chmod(file, 0o644)
   await truncate(file, how === 'empty' ? 0 : Math.floor((await readFile(file)).length / 2))
 }
 
-function providerFolder(dataDir: string, { provider }: TrueVersion): string {
+function providerDirectory(dataDir: string, { provider }: TrueVersion): string {
   return join(dataDir, 'records', 'providers', provider.host, provider.namespace, provider.type)
 }
 
 async function exists(file: string): Promise<boolean> {
   return stat(file).then(
-    (facts) => facts.isFile(),
+    (stats) => stats.isFile(),
     () => false,
   )
 }

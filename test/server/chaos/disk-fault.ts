@@ -20,7 +20,7 @@ export function setDiskFault(next: DiskFault): void {
   bytesLeft = next.kind === 'full' ? next.bytesLeft : 0
 }
 
-/** Puts the faults between this process and `node:fs/promises`, for every module that imports it. */
+/** Patches `node:fs/promises` to inject the faults, for every module that imports it. */
 export async function installDiskFaults(): Promise<void> {
   const probe = await fs.open('/dev/null')
   const handle = Object.getPrototypeOf(probe)
@@ -37,7 +37,7 @@ export async function installDiskFaults(): Promise<void> {
   syncBuiltinESMExports()
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: it stands before functions of every shape
+// biome-ignore lint/suspicious/noExplicitAny: it wraps functions with any signature
 function guard(target: any, name: string, before: (...parameters: any[]) => void): void {
   const real = target[name]
   // biome-ignore lint/suspicious/noExplicitAny: as above

@@ -15,93 +15,106 @@ import type { Circumstances } from './mirror-history.ts'
 import type { Question } from './question.ts'
 import type { Reasons } from './reasons.ts'
 
-/** Compares index.json and VERSION.json with the truth. */
+/** Compares index.json and VERSION.json with what the origin has published. */
 export class DocumentJudge {
-  readonly #reasons: Reasons
-  readonly #knowledge: Knowledge
+  readonly #allowed: Reasons
+  readonly #cacheModel: Knowledge
   readonly #contents: ContentJudge
   readonly #failures: FailureJudge
 
   constructor(parts: { reasons: Reasons; knowledge: Knowledge; contents: ContentJudge; failures: FailureJudge }) {
-    this.#reasons = parts.reasons
-    this.#knowledge = parts.knowledge
+    this.#allowed = parts.reasons
+    this.#cacheModel = parts.knowledge
     this.#contents = parts.contents
     this.#failures = parts.failures
   }
 
-  /** Judges an index.json, and learns which list the mirror has. @throws Violation */
-  judgeIndex(question: Question, answer: Answer, met: Circumstances): void {
-    const { provider } = question
-    const { versions } = parseObject(answer)
+  /**
+   * Checks an index.json, and records which list the mirror has.
+   * @throws Violation
+   */
+  judgeIndex(request: Question, response: Answer, conditions: Circumstances): void {
+    const { provider } = request
+    const { versions } = parseObject(response)
     if (!isRecord(versions) || Object.values(versions).some((value) => !isEmptyRecord(value))) {
       throw new Violation('index.json is not { "versions": { VERSION: {} } }')
     }
-    assertNotForeign(question)
-    this.#assertOutcome(question, answer, met)
-    const seen = this.#reasons.listSeen(question, answer)
+    assertNotForeign(request)
+    this.#assertOutcome(request, response, conditions)
+    const seen = this.#allowed.listSeen(request, response)
     for (const version of Object.keys(versions)) {
-      const truth = provider.versions.get(version)
-      if (truth === undefined) throw new Violation(`the origin never listed ${version}`)
-      const listed = truth.listed.some(({ from, to }) => seen.some((span) => from <= span.to && span.from <= to))
-      if (!listed && !this.#knowledge.wasAsked(truth)) throw new Violation(`${version} was not listed at that time`)
-      if (met.sealed && !met.disturbed && !this.#knowledge.wasAsked(truth))
+      const published = provider.versions.get(version)
+      if (published === undefined) throw new Violation(`the origin never listed ${version}`)
+      const listed = published.listed.some(({ from, to }) => seen.some((span) => from <= span.to && span.from <= to))
+      if (!listed && !this.#cacheModel.wasAsked(published))
+        throw new Violation(`${version} was not listed at that time`)
+      if (conditions.sealed && !conditions.disturbed && !this.#cacheModel.wasAsked(published))
         throw new Violation(`${version} is not cached`)
     }
-    const garbled = [answer.span, ...seen].some((span) => this.#reasons.mayBeGarbled(question, span))
-    if (!met.disturbed && !met.unwritable && !garbled && answer.headers['terramirror-cache'] === 'miss') {
-      this.#knowledge.noteList(provider, answer.span.from)
+    const garbled = [response.span, ...seen].some((span) => this.#allowed.mayBeGarbled(request, span))
+    if (
+      !conditions.disturbed &&
+      !conditions.unwritable &&
+      !garbled &&
+      response.headers['terramirror-cache'] === 'miss'
+    ) {
+      this.#cacheModel.noteList(provider, response.span.from)
     }
-    for (const truth of provider.versions.values()) {
-      if (truth.version in versions) continue
-      if (this.#knowledge.recorded(truth, answer.span.from).size > 0)
-        throw new Violation(`${truth.version} is cached, but missing`)
-      if (met.sealed || met.disturbed || garbled) continue
-      if (!truth.mayBeUnlisted(seen)) throw new Violation(`${truth.version} was listed all that time, and is left out`)
+    for (const published of provider.versions.values()) {
+      if (published.version in versions) continue
+      if (this.#cacheModel.recorded(published, response.span.from).size > 0)
+        throw new Violation(`${published.version} is cached, but missing`)
+      if (conditions.sealed || conditions.disturbed || garbled) continue
+      if (!published.mayBeUnlisted(seen))
+        throw new Violation(`${published.version} was listed all that time, and is left out`)
     }
   }
 
-  /** Judges a VERSION.json, and learns what the mirror knows of the release. @throws Violation */
-  judgeVersion(question: Question, answer: Answer, met: Circumstances): void {
-    const { version } = question
-    const { archives } = parseObject(answer)
+  /**
+   * Checks a VERSION.json, and records what the mirror knows of the release.
+   * @throws Violation
+   */
+  judgeVersion(request: Question, response: Answer, conditions: Circumstances): void {
+    const { version } = request
+    const { archives } = parseObject(response)
     if (!isRecord(archives)) throw new Violation('VERSION.json is not { "archives": { … } }')
     if (Object.keys(archives).length === 0) {
-      this.#failures.assertMayBeAbsent(question, answer, met)
+      this.#failures.assertMayBeAbsent(request, response, conditions)
       return
     }
-    assertNotForeign(question)
-    this.#assertOutcome(question, answer, met)
+    assertNotForeign(request)
+    this.#assertOutcome(request, response, conditions)
     const hashes = new Map(Object.entries(archives).map(([platform, entry]) => [platform, readEntry(platform, entry)]))
     if (version === undefined) throw new Violation('archives of something that is no version')
     for (const [platform, { url }] of hashes) assertLink(url, version, platform)
-    const content = this.#contents.find(version, hashes, { span: answer.span, asArchive: false })
+    const content = this.#contents.find(version, hashes, { span: response.span, asArchive: false })
     for (const [platform, { h1 }] of hashes) {
-      const truth = content.archives.get(platform)?.h1
-      if (h1.length > 1 || (h1[0] !== undefined && h1[0] !== truth)) {
-        throw new Violation(`${platform} has ${h1.join(', ')}, and the archive has ${truth}`)
+      const published = content.archives.get(platform)?.h1
+      if (h1.length > 1 || (h1[0] !== undefined && h1[0] !== published)) {
+        throw new Violation(`${platform} has ${h1.join(', ')}, and the archive has ${published}`)
       }
     }
-    for (const [platform, { digest }] of this.#knowledge.recorded(version, answer.span.from)) {
-      if (this.#knowledge.mayLackRelease(version)) continue
+    for (const [platform, { digest }] of this.#cacheModel.recorded(version, response.span.from)) {
+      if (this.#cacheModel.mayLackRelease(version)) continue
       if (hashes.get(platform)?.digest !== digest)
         throw new Violation(`${platform} is cached, but listed with other hashes`)
     }
-    const complete = !met.sealed && !met.disturbed && answer.headers['terramirror-cache'] !== 'stale'
-    for (const platform of complete ? this.#reasons.platformsDue(question, answer.span) : []) {
+    const complete = !conditions.sealed && !conditions.disturbed && response.headers['terramirror-cache'] !== 'stale'
+    for (const platform of complete ? this.#allowed.platformsDue(request, response.span) : []) {
       if (!hashes.has(platform)) throw new Violation(`${platform} is published, and left out`)
     }
     const signed = version.editions.some((edition) => edition.content === content && edition.signed)
     const unsigned = version.editions.some((edition) => edition.content === content && !edition.signed)
-    const fresh = answer.headers['terramirror-cache'] === 'miss' && !met.unwritable && !met.disturbed
-    if (signed && !unsigned && fresh) this.#knowledge.noteSigned(version.provider, met.life)
-    if (fresh) this.#knowledge.noteDocument(version, met.life)
+    const fresh = response.headers['terramirror-cache'] === 'miss' && !conditions.unwritable && !conditions.disturbed
+    if (signed && !unsigned && fresh) this.#cacheModel.noteSigned(version.provider, conditions.life)
+    if (fresh) this.#cacheModel.noteDocument(version, conditions.life)
   }
 
-  /** Stale answers have a reason. */
-  #assertOutcome(question: Question, { headers, span }: Answer, met: Circumstances): void {
+  /** A stale response must have a cause. */
+  #assertOutcome(request: Question, { headers, span }: Answer, conditions: Circumstances): void {
     const outcome = String(headers['terramirror-cache'])
     if (!['hit', 'miss', 'coalesced', 'stale', 'negative'].includes(outcome)) throw new Violation(`outcome ${outcome}`)
-    if (outcome !== 'stale' || met.disturbed || this.#reasons.mayBeStale(question, span)) return
+    if (outcome !== 'stale' || conditions.disturbed || this.#allowed.mayBeStale(request, span)) return
     throw new Violation('stale without a reason')
   }
 }

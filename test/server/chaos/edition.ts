@@ -8,7 +8,6 @@ import type { Content, TrueArchive, Verdict } from './truth.ts'
 /** How an edition is signed, rightly or wrongly. */
 export type Signing = 'good' | 'other key' | 'unsigned' | 'wrong key' | 'revoked key' | 'two digests' | 'one bad shasum'
 
-/** What the archives of a version are like. */
 export type Size = 'small' | 'large' | 'no zip'
 
 /** Further keys, besides that of the origin. */
@@ -37,7 +36,7 @@ export async function createContent(
   return { name, archives }
 }
 
-/** The part of a publication that is about signatures; `bad`: platforms whose document contradicts SHA256SUMS. */
+/** The signing options of a publication. `bad` lists the platforms whose metadata contradicts SHA256SUMS. */
 export function signedBy(signers: Signers, signing: Signing, bad: readonly string[]): Partial<Publication> {
   switch (signing) {
     case 'good':
@@ -64,7 +63,6 @@ export function isSigned(signing: Signing): boolean {
   return signing === 'good' || signing === 'other key' || signing === 'one bad shasum'
 }
 
-/** What a mirror has to make of an edition with that signature at that host. */
 export function verdictOf(signing: Signing, host: string): Verdict {
   if (isSigned(signing)) return 'accepted'
   return signing === 'unsigned' && host === LENIENT_HOST ? 'unsigned' : 'refused'

@@ -6,33 +6,36 @@ import type { Question } from './question.ts'
 import type { Reasons } from './reasons.ts'
 import type { Span } from './timeline.ts'
 
-/** Judges refusals: each needs a reason, and absence is told on the word of the origin only. */
+/** Checks that each error response has a cause, and that "not found" comes only from the origin. */
 export class FailureJudge {
-  readonly #reasons: Reasons
-  readonly #knowledge: Knowledge
+  readonly #allowed: Reasons
+  readonly #cacheModel: Knowledge
 
-  constructor(reasons: Reasons, knowledge: Knowledge) {
-    this.#reasons = reasons
-    this.#knowledge = knowledge
+  constructor(reasons: Reasons, cacheModel: Knowledge) {
+    this.#allowed = reasons
+    this.#cacheModel = cacheModel
   }
 
-  /** Judges any status that says no; an answer to HEAD has no body to judge. @throws Violation */
-  judge(question: Question, answer: Answer, met: Circumstances & { head: boolean }): void {
-    if (!met.head) this.#judgeBody(answer)
-    this.#judgeStatus(question, answer, met)
+  /**
+   * Checks an error status, and its body unless the request was HEAD.
+   * @throws Violation
+   */
+  judge(request: Question, response: Answer, conditions: Circumstances & { head: boolean }): void {
+    if (!conditions.head) this.#checkBody(response)
+    this.#checkStatus(request, response, conditions)
   }
 
-  /** @throws Violation if "not there" cannot be the word of the origin */
-  assertMayBeAbsent(question: Question, { span }: Answer, met: Circumstances): void {
-    if (question.foreign || (question.route !== 'index' && question.version === undefined)) return
-    this.#assertNotHeld(question, span)
-    if (met.sealed || met.disturbed || this.#reasons.mayBeAbsent(question, span)) return
+  /** @throws Violation if the origin cannot have reported the item as missing */
+  assertMayBeAbsent(request: Question, { span }: Answer, conditions: Circumstances): void {
+    if (request.foreign || (request.route !== 'index' && request.version === undefined)) return
+    this.#assertNotCached(request, span)
+    if (conditions.sealed || conditions.disturbed || this.#allowed.mayBeAbsent(request, span)) return
     throw new Violation('told as absent, and the origin never said so')
   }
 
-  #judgeBody(answer: Answer): void {
-    const { status, headers } = answer
-    const { error, code, request_id: requestId, upstream_url: upstreamUrl = '' } = parseObject(answer)
+  #checkBody(response: Answer): void {
+    const { status, headers } = response
+    const { error, code, request_id: requestId, upstream_url: upstreamUrl = '' } = parseObject(response)
     if (
       typeof error !== 'string' ||
       error === '' ||
@@ -45,35 +48,36 @@ export class FailureJudge {
     if (/[?#@]/.test(String(upstreamUrl))) throw new Violation(`upstream_url is ${upstreamUrl}`)
   }
 
-  #judgeStatus(question: Question, answer: Answer, met: Circumstances): void {
-    const { status, headers, span } = answer
+  #checkStatus(request: Question, response: Answer, conditions: Circumstances): void {
+    const { status, headers, span } = response
     if (status === 503 && !/^[123]$/.test(headers['retry-after'] ?? '')) {
       throw new Violation(`Retry-After is ${headers['retry-after']}`)
     }
-    if (status === 404 && question.route !== 'document') {
-      if (question.route === 'index') this.#knowledge.loseList(question.provider)
-      this.assertMayBeAbsent(question, answer, met)
+    if (status === 404 && request.route !== 'document') {
+      if (request.route === 'index') this.#cacheModel.loseList(request.provider)
+      this.assertMayBeAbsent(request, response, conditions)
       return
     }
-    if (met.unreadable && status === 500) return
-    if (met.disturbed && status === 503) return
-    if (question.foreign) throw new Violation(`a host that is not served got ${status}`)
-    if (met.sealed && !met.disturbed) throw new Violation(`a sealed mirror answered ${status}`)
-    this.#assertNotHeld(question, span)
-    if (question.route === 'index' && !this.#reasons.mayLackList(question, span)) {
+    if (conditions.unreadable && status === 500) return
+    if (conditions.disturbed && status === 503) return
+    if (request.foreign) throw new Violation(`a host that is not served got ${status}`)
+    if (conditions.sealed && !conditions.disturbed) throw new Violation(`a sealed mirror answered ${status}`)
+    this.#assertNotCached(request, span)
+    if (request.route === 'index' && !this.#allowed.mayLackList(request, span)) {
       throw new Violation('a list is cached, and could be served stale')
     }
-    if (!this.#reasons.failures(question, span, met).has(status)) throw new Violation(`${status} without a reason`)
+    if (!this.#allowed.failures(request, span, conditions).has(status))
+      throw new Violation(`${status} without a reason`)
   }
 
-  /** What a client has once received is not refused any more. */
-  #assertNotHeld({ route, provider, version, platform }: Question, { from }: Span): void {
-    const cached = [...provider.versions.values()].filter((each) => this.#knowledge.recorded(each, from).size > 0)
+  /** Once a client has received an item, requests for it must not fail. */
+  #assertNotCached({ route, provider, version, platform }: Question, { from }: Span): void {
+    const cached = [...provider.versions.values()].filter((each) => this.#cacheModel.recorded(each, from).size > 0)
     if (route === 'index' && cached.length > 0) throw new Violation(`${cached[0]?.version} is cached`)
     if (version === undefined) return
-    const documented = cached.includes(version) && !this.#knowledge.mayLackRelease(version)
+    const documented = cached.includes(version) && !this.#cacheModel.mayLackRelease(version)
     if (route === 'document' && documented) throw new Violation('the release is cached')
-    if (platform !== undefined && this.#knowledge.cached(version, platform, from)) {
+    if (platform !== undefined && this.#cacheModel.cached(version, platform, from)) {
       throw new Violation('the archive is cached')
     }
   }

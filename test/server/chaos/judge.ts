@@ -13,19 +13,19 @@ import { Reasons } from './reasons.ts'
 import type { Span } from './timeline.ts'
 import type { World } from './world.ts'
 
-/** Documents come within 8 s; the rest is for the way there and back. */
-const MAX_DOCUMENT_MS = 10_000
+/** The mirror must send metadata within 8 s. The rest is for the round trip. */
+const MAX_METADATA_MS = 10_000
 
 /**
- * Compares answers with the documented statuses, and bytes with the truth, knowing only what a
- * witness of the origin and of all answers knows. Where the design or the timing leave several answers open, all of
- * them are allowed, and nothing else.
+ * Checks responses against the documented statuses and the published bytes. It treats the mirror as a black box, and
+ * knows only the origin's history and earlier responses. If design or timing permits several responses, it accepts
+ * exactly those.
  */
 export class Judge {
   readonly #mirror: ChaosMirror
   readonly #machine: MachineWatch
   readonly #archives: ArchiveJudge
-  readonly #documents: DocumentJudge
+  readonly #metadata: DocumentJudge
   readonly #failures: FailureJudge
 
   constructor({ world, knowledge, mirror }: { world: World; knowledge: Knowledge; mirror: ChaosMirror }) {
@@ -35,39 +35,42 @@ export class Judge {
     this.#machine = world.machine
     this.#failures = new FailureJudge(reasons, knowledge)
     this.#archives = new ArchiveJudge(contents, knowledge)
-    this.#documents = new DocumentJudge({ reasons, knowledge, contents, failures: this.#failures })
+    this.#metadata = new DocumentJudge({ reasons, knowledge, contents, failures: this.#failures })
   }
 
-  /** Judges any answer, and learns from it. @throws Violation */
-  judge(question: Question, answer: Answer, head = false): void {
-    const { route } = question
-    const { status, span } = answer
-    const met = this.#mirror.circumstances(span)
-    if (answer.left) {
-      if (route === 'archive') this.#archives.judgePart(question, answer)
+  /**
+   * Checks a response, and updates the cache model from it.
+   * @throws Violation
+   */
+  judge(request: Question, response: Answer, head = false): void {
+    const { route } = request
+    const { status, span } = response
+    const conditions = this.#mirror.circumstances(span)
+    if (response.left) {
+      if (route === 'archive') this.#archives.judgePart(request, response)
       return
     }
-    if (answer.trouble !== undefined) {
-      assertMayBreak(question, answer, met)
+    if (response.trouble !== undefined) {
+      assertMayBreak(request, response, conditions)
       return
     }
     if (route !== 'archive') this.#assertInTime(span)
-    if (status === 304 || status === 416) this.#archives.judgeUnsent(question, answer, head)
-    else if (status !== 200 && status !== 206) this.#failures.judge(question, answer, { ...met, head })
-    else if (route === 'index') this.#documents.judgeIndex(question, answer, met)
-    else if (route === 'document') this.#documents.judgeVersion(question, answer, met)
-    else if (head) this.#archives.judgeHead(question, answer)
-    else this.#archives.judgeWhole(question, answer, met.life)
+    if (status === 304 || status === 416) this.#archives.judgeUnsent(request, response, head)
+    else if (status !== 200 && status !== 206) this.#failures.judge(request, response, { ...conditions, head })
+    else if (route === 'index') this.#metadata.judgeIndex(request, response, conditions)
+    else if (route === 'document') this.#metadata.judgeVersion(request, response, conditions)
+    else if (head) this.#archives.judgeHead(request, response)
+    else this.#archives.judgeWhole(request, response, conditions.life)
   }
 
   #assertInTime(span: Span): void {
     const tookMs = span.to - span.from
-    if (tookMs > MAX_DOCUMENT_MS + this.#machine.busyMs(span)) throw new Violation(`it took ${Math.round(tookMs)} ms`)
+    if (tookMs > MAX_METADATA_MS + this.#machine.busyMs(span)) throw new Violation(`it took ${Math.round(tookMs)} ms`)
   }
 }
 
 /** @throws Violation if nothing explains why a connection broke */
-function assertMayBreak({ route }: Question, { trouble }: Answer, met: Circumstances): void {
-  if (met.disturbed || (route === 'archive' && met.unreadable)) return
+function assertMayBreak({ route }: Question, { trouble }: Answer, conditions: Circumstances): void {
+  if (conditions.disturbed || (route === 'archive' && conditions.unreadable)) return
   throw new Violation(`the connection broke: ${trouble}`)
 }

@@ -3,7 +3,7 @@ import { without } from './timeline.ts'
 import type { Content, Edition, TrueArchive, TrueProvider, TrueVersion } from './truth.ts'
 
 /** An archive that a client has received: from then on it must be there. */
-interface HeldArchive {
+interface CachedArchive {
   readonly content: Content
   readonly archive: TrueArchive
   /** When the client had it. */
@@ -17,7 +17,7 @@ interface HeldArchive {
 interface KnownVersion {
   /** A client has requested one of its archives: the mirror may have cached some, and frozen the release. */
   asked: boolean
-  readonly archives: Map<string, HeldArchive>
+  readonly archives: Map<string, CachedArchive>
   pinned: Content | undefined
   pinnedSince: number
   pinLostIn: number | undefined
@@ -25,8 +25,8 @@ interface KnownVersion {
 }
 
 /**
- * What the answers so far prove about what the mirror has cached, without what was damaged on its disk. Records are read at
- * start only: one that is damaged while the mirror runs is lost to the next life, whatever this one still answers.
+ * What the responses so far prove to be cached, minus what was damaged on disk. A running mirror may still serve a
+ * damaged record from memory, but loses it at the next start.
  */
 export class Knowledge {
   readonly #versions = new Map<TrueVersion, KnownVersion>()
@@ -34,7 +34,7 @@ export class Knowledge {
   readonly #trustLostIn = new Map<string, number>()
   readonly #lists = new Map<string, number>()
 
-  /** Somebody is about to ask for an archive. */
+  /** A client is about to request an archive. */
   noteAsked(version: TrueVersion): void {
     this.#of(version).asked = true
   }
@@ -61,7 +61,7 @@ export class Knowledge {
     known.archives.set(platform, { content, archive, since, blobLost: false, recordLostIn })
   }
 
-  /** A document showed a signed release, and the mirror could write it down. */
+  /** A response showed a signed release, and the mirror was able to record it. */
   noteSigned(provider: TrueProvider, life: number): void {
     const lostIn = this.#trustLostIn.get(provider.name)
     if (this.#isTrusted(provider) || (lostIn !== undefined && life <= lostIn)) return
@@ -70,15 +70,15 @@ export class Knowledge {
     this.#trustedPeriods(provider).push({ from: now, certainFrom: now, certainTo: end, to: end })
   }
 
-  /** A document showed the release again, from the origin or from its record. */
+  /** A response showed the release again, from the origin or from its record. */
   noteDocument(version: TrueVersion, life: number): void {
     const known = this.#of(version)
     if (known.releaseLostIn !== undefined && life > known.releaseLostIn) known.releaseLostIn = undefined
   }
 
-  /** A list of a provider was fetched after that moment and shown, and could be written down. */
-  noteList({ name }: TrueProvider, moment: number): void {
-    this.#lists.set(name, moment)
+  /** A provider's version list was fetched after that time and served, and the mirror was able to store it. */
+  noteList({ name }: TrueProvider, time: number): void {
+    this.#lists.set(name, time)
   }
 
   /** The list that the mirror can serve stale is not older than this; Infinity if it need not have one. */
@@ -92,12 +92,12 @@ export class Knowledge {
     else this.#lists.delete(provider.name)
   }
 
-  /** True if an archive of the version was ever asked for. */
+  /** True if an archive of the version was ever requested. */
   wasAsked(version: TrueVersion): boolean {
     return this.#versions.get(version)?.asked === true
   }
 
-  /** The content that the version was bound to before a moment, if any answer and no damage since tells. */
+  /** The content to which the version was frozen before that time, if a response proved it and no damage undid it. */
   pinned(version: TrueVersion, before = Number.POSITIVE_INFINITY): Content | undefined {
     const known = this.#versions.get(version)
     if (known === undefined || known.pinnedSince >= before) return undefined
@@ -105,7 +105,7 @@ export class Knowledge {
     return proven || known.pinLostIn === undefined ? known.pinned : undefined
   }
 
-  /** Platforms that the mirror must list and keep listing to those who ask after `before`. */
+  /** The platforms that the mirror must list for requests after `before`. */
   recorded(version: TrueVersion, before: number): Map<string, TrueArchive> {
     const archives = [...(this.#versions.get(version)?.archives ?? [])]
     return new Map(
@@ -115,22 +115,22 @@ export class Knowledge {
     )
   }
 
-  /** The archive that the mirror must serve to those who ask after `before`, whatever the origin does. */
+  /** The archive that the mirror must serve for requests after `before`, whatever the origin does. */
   cached(version: TrueVersion, platform: string, before: number): TrueArchive | undefined {
     const found = this.#versions.get(version)?.archives.get(platform)
     if (found === undefined || found.since >= before) return undefined
     return !found.blobLost && found.recordLostIn === undefined ? found.archive : undefined
   }
 
-  /** True if the record of the release may be lost, so that its document depends on the origin. */
+  /** True if the release record may be lost, so that its VERSION.json depends on the origin. */
   mayLackRelease(version: TrueVersion): boolean {
     const known = this.#versions.get(version)
     return known === undefined || known.archives.size === 0 || known.releaseLostIn !== undefined
   }
 
-  /** True if the unsigned edition may have been accepted by `moment`: it came before the mirror trusted a key. */
-  mayAcceptUnsigned({ provider }: TrueVersion, { period }: Edition, moment: number): boolean {
-    return without([{ from: period.from, to: moment }], this.#trustedPeriods(provider)).length > 0
+  /** True if the unsigned edition may have been accepted by `time`, because the mirror trusted no key yet. */
+  mayAcceptUnsigned({ provider }: TrueVersion, { period }: Edition, time: number): boolean {
+    return without([{ from: period.from, to: time }], this.#trustedPeriods(provider)).length > 0
   }
 
   /** The blob of that digest was damaged. */

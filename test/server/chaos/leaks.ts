@@ -3,7 +3,6 @@ import { readdir, readFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { Chaos } from './chaos.ts'
 
-/** What one look at a mirror at rest found. */
 export interface Rest {
   readonly step: number
   readonly life: number
@@ -15,13 +14,13 @@ export interface Rest {
 }
 
 /** Idle connections to origins are closed after 4 s, the worker for hashes after 30 s. */
-const REST_WITHIN_MS = 45_000
+const IDLE_TIMEOUT_MS = 45_000
 const MAX_HEAP_MB = 120
 const MAX_RSS_MB = 450
-/** Growth of the heap between two looks in one life that caches do not explain. */
+/** More heap growth than this between two samples of one process cannot be explained by caches. */
 const MAX_HEAP_GROWTH_MB = 40
 
-/** Fails unless everything that was opened is closed when nothing is going on. Nothing may be under way. */
+/** Fails unless an idle mirror releases all its resources. No request may be pending. */
 export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Promise<Rest> {
   const { mirror, world } = chaos
   mirror.closeClient()
@@ -42,10 +41,10 @@ export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Prom
   )
   // The public port and the one of the admin API, and the channel to this process.
   await until(chaos, 'sockets are open', async () => (await countSockets(chaos)) <= 4)
-  // An immediate is over in a moment; a check of a release that an answer has begun is over a little later.
+  // Immediates and background release checks need a short time to finish.
   await until(chaos, 'timers keep the mirror alive', async () => countTimers((await mirror.usage()).resources) <= 2)
   const { heapBytes, externalBytes, rssBytes } = await mirror.usage()
-  const rest: Rest = {
+  const sample: Rest = {
     step: chaos.step,
     life: mirror.life,
     heapMB: toMB(heapBytes),
@@ -54,18 +53,18 @@ export async function assertAtRest(chaos: Chaos, earlier: readonly Rest[]): Prom
     sockets: await countSockets(chaos),
     descriptors: (await mirror.openFiles()).length,
   }
-  if (rest.heapMB > MAX_HEAP_MB || rest.rssMB > MAX_RSS_MB) chaos.fail(`memory: ${JSON.stringify(rest)}`)
-  const first = earlier.find(({ life }) => life === rest.life)
-  if (first !== undefined && rest.heapMB - first.heapMB > MAX_HEAP_GROWTH_MB) {
-    chaos.fail(`the heap grows: ${JSON.stringify([first, rest])}`)
+  if (sample.heapMB > MAX_HEAP_MB || sample.rssMB > MAX_RSS_MB) chaos.fail(`memory: ${JSON.stringify(sample)}`)
+  const first = earlier.find(({ life }) => life === sample.life)
+  if (first !== undefined && sample.heapMB - first.heapMB > MAX_HEAP_GROWTH_MB) {
+    chaos.fail(`the heap grows: ${JSON.stringify([first, sample])}`)
   }
-  if (first !== undefined && rest.descriptors > first.descriptors + 3) {
-    chaos.fail(`file descriptors grow: ${JSON.stringify([first, rest])}; ${(await mirror.openFiles()).join(' ')}`)
+  if (first !== undefined && sample.descriptors > first.descriptors + 3) {
+    chaos.fail(`file descriptors grow: ${JSON.stringify([first, sample])}; ${(await mirror.openFiles()).join(' ')}`)
   }
-  return rest
+  return sample
 }
 
-/** Fails unless a stopped mirror leaves a folder without anything unfinished or unfit under a served name. */
+/** Fails if a stopped mirror has left temporary files, its lock, or a blob with the wrong digest. */
 export async function assertSoundFolder(chaos: Chaos): Promise<void> {
   const { dataDir } = chaos.mirror
   const unfinished = await filesBelow(dataDir, 'tmp')
@@ -81,17 +80,17 @@ export async function assertSoundFolder(chaos: Chaos): Promise<void> {
 }
 
 async function until(chaos: Chaos, complaint: string, condition: () => Promise<boolean>): Promise<void> {
-  const end = performance.now() + REST_WITHIN_MS
+  const end = performance.now() + IDLE_TIMEOUT_MS
   while (!(await condition())) {
     if (performance.now() > end || chaos.violation !== undefined) {
       const files = (await chaos.mirror.openFiles()).join(' ')
-      return chaos.fail(`${REST_WITHIN_MS} ms at rest, and ${complaint}; open: ${files}`)
+      return chaos.fail(`${IDLE_TIMEOUT_MS} ms at rest, and ${complaint}; open: ${files}`)
     }
     await new Promise((resolve) => setTimeout(resolve, 50))
   }
 }
 
-/** Whatever the mirror's own metrics say is under way. */
+/** The number of downloads and origin requests in flight, according to the mirror's metrics. */
 async function countRunning({ mirror }: Chaos): Promise<number> {
   const text = (await mirror.ask('/metrics')).body.toString()
   const gauges = text.matchAll(/^terramirror_(?:downloads|upstream_requests)_in_flight(?:\{.*\})? (\S+)$/gm)
@@ -106,13 +105,13 @@ function countTimers(resources: readonly string[]): number {
   return resources.filter((name) => name === 'Timeout' || name === 'Immediate').length
 }
 
-/** A journal stays open while its user runs: once. */
+/** Each journal stays open, but only once. */
 function hasOnlyJournals(files: readonly string[]): boolean {
   return files.every((file) => file.endsWith('.ndjson')) && new Set(files).size === files.length
 }
 
-async function filesBelow(dataDir: string, folder: string): Promise<string[]> {
-  const entries = await readdir(join(dataDir, folder), { recursive: true, withFileTypes: true })
+async function filesBelow(dataDir: string, directory: string): Promise<string[]> {
+  const entries = await readdir(join(dataDir, directory), { recursive: true, withFileTypes: true })
   return entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name))
 }
 

@@ -2,38 +2,38 @@ import { readFileSync } from 'node:fs'
 import type { Span } from './timeline.ts'
 
 const EVERY_MS = 500
-/** A process that had to wait this much since the last look may have missed the mirror's shortest limits (1.5 s). */
+/** A process that waited this long since the last sample may have missed the mirror's shortest timeouts (1.5 s). */
 const BUSY_MS = 150
-/** Busy stretches closer than this are one. */
+/** Busy spans that are closer than this are merged. */
 const JOIN_MS = 1_000
 
 /**
- * Sees when the machine is too busy for the mirror and its origin: how long their threads wanted to run and were not
- * let, as Linux counts it. What they then do late is excused. Where Linux does not tell, nothing is excused.
+ * Detects when the mirror and its origin are starved of CPU, from Linux's run queue wait times. Late responses are
+ * tolerated during those spans. If the numbers are unavailable, none are tolerated.
  */
 export class MachineWatch implements Disposable {
-  /** As `/proc` names them. */
+  /** Their names in `/proc`. */
   #processes: readonly string[] = ['self']
   readonly #timer: NodeJS.Timeout
   readonly #waitedMs = new Map<string, number>()
   readonly #spans: { from: number; to: number }[] = []
-  #lastLook = performance.now()
-  /** Since then, all processes together. */
+  #lastSampleAt = performance.now()
+  /** The total wait of all processes since the last sample. */
   #waitMs = 0
 
   constructor() {
-    this.#timer = setInterval(() => this.#look(), EVERY_MS)
+    this.#timer = setInterval(() => this.#sample(), EVERY_MS)
     this.#timer.unref()
   }
 
-  /** Watches this process and that one, and no other. */
+  /** Monitors the test's own process and `pid`. */
   follow(pid: number): void {
     this.#processes = ['self', String(pid)]
   }
 
   /** When it was busy, up to this moment. */
   busySpans(): readonly Span[] {
-    this.#look()
+    this.#sample()
     return this.#spans
   }
 
@@ -47,27 +47,27 @@ export class MachineWatch implements Disposable {
     clearInterval(this.#timer)
   }
 
-  #look(): void {
+  #sample(): void {
     const now = performance.now()
     for (const pid of this.#processes) {
       const total = totalWaitMs(pid)
       this.#waitMs += total - (this.#waitedMs.get(pid) ?? total)
       this.#waitedMs.set(pid, total)
     }
-    if (this.#waitMs >= BUSY_MS) this.#note({ from: this.#lastLook, to: now })
-    else if (now - this.#lastLook < EVERY_MS) return
-    this.#lastLook = now
+    if (this.#waitMs >= BUSY_MS) this.#recordBusy({ from: this.#lastSampleAt, to: now })
+    else if (now - this.#lastSampleAt < EVERY_MS) return
+    this.#lastSampleAt = now
     this.#waitMs = 0
   }
 
-  #note({ from, to }: Span): void {
+  #recordBusy({ from, to }: Span): void {
     const last = this.#spans.at(-1)
     if (last !== undefined && from - last.to < JOIN_MS) last.to = to
     else this.#spans.push({ from, to })
   }
 }
 
-/** The second number of `/proc/PID/schedstat`: how long the main thread has waited on the run queue; 0 if not told. */
+/** How long the main thread has waited on the run queue, from `/proc/PID/schedstat`. 0 if unavailable. */
 function totalWaitMs(pid: string): number {
   try {
     const [, waited = '0'] = readFileSync(`/proc/${pid}/schedstat`, 'latin1').split(' ')

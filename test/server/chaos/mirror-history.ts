@@ -4,19 +4,19 @@ import { beginPeriod, endPeriod, type Period, type Span, touches } from './timel
 /** How long failed reads and writes may have effects after the disk works again. */
 const SLACK_MS = 4_000
 
-/** How a question met the mirror. */
+/** The state of the mirror during a request. */
 export interface Circumstances {
-  /** In which the question was asked. */
+  /** Which run of the process got the request, counted from 1. */
   readonly life: number
-  /** The mirror was starting, stopping or dead during the question. */
+  /** The mirror was starting, stopping or dead during the request. */
   readonly disturbed: boolean
   readonly sealed: boolean
   readonly unreadable: boolean
-  /** Something could not be written during the question, or shortly before it. */
+  /** Writes failed during the request, or shortly before it. */
   readonly unwritable: boolean
 }
 
-interface DiskTrouble {
+interface DiskFaultPeriod {
   readonly kind: DiskFault['kind']
   readonly period: Period
 }
@@ -25,14 +25,14 @@ interface DiskTrouble {
 export class MirrorHistory {
   readonly #lives: { readonly sealed: boolean; readonly from: number }[] = []
   readonly #deaths: Period[] = []
-  readonly #diskTroubles: DiskTrouble[] = []
+  readonly #diskFaults: DiskFaultPeriod[] = []
 
   /** Counts the starts, from 1. */
   get life(): number {
     return this.#lives.length
   }
 
-  /** A life begins, before its process. */
+  /** Call this before the process is spawned. */
   noteStart({ sealed }: { sealed: boolean }): void {
     this.#lives.push({ sealed, from: performance.now() })
   }
@@ -51,26 +51,25 @@ export class MirrorHistory {
     )
   }
 
-  /** The trouble of the disk that lasts. */
   get diskTrouble(): DiskFault['kind'] | undefined {
-    return this.#lastingDiskTrouble()?.kind
+    return this.#findActiveDiskFault()?.kind
   }
 
-  /** Begins a trouble of the disk with what `tell` does. */
-  async beginDiskTrouble(kind: DiskFault['kind'], tell: () => Promise<unknown>): Promise<void> {
-    await beginPeriod((period) => this.#diskTroubles.push({ kind, period }), tell)
+  /** Records a disk fault that `apply` starts. */
+  async beginDiskTrouble(kind: DiskFault['kind'], apply: () => Promise<unknown>): Promise<void> {
+    await beginPeriod((period) => this.#diskFaults.push({ kind, period }), apply)
   }
 
-  /** Ends the trouble of the disk, if there is one, with what `tell` does. */
-  async endDiskTrouble(tell: () => Promise<unknown>): Promise<void> {
-    const lasting = this.#lastingDiskTrouble()
-    if (lasting !== undefined) await endPeriod(lasting.period, tell)
+  /** Ends the active disk fault, if any, by calling `apply`. */
+  async endDiskTrouble(apply: () => Promise<unknown>): Promise<void> {
+    const active = this.#findActiveDiskFault()
+    if (active !== undefined) await endPeriod(active.period, apply)
   }
 
-  /** How a question met the mirror that was asked and answered in that span. */
+  /** The state of the mirror during a request. */
   circumstances(span: Span): Circumstances {
-    const felt = (kinds: readonly DiskFault['kind'][]): boolean =>
-      this.#diskTroubles.some(
+    const wasAffectedBy = (kinds: readonly DiskFault['kind'][]): boolean =>
+      this.#diskFaults.some(
         ({ kind, period }) => kinds.includes(kind) && touches({ from: period.from, to: period.to + SLACK_MS }, [span]),
       )
     const life = this.#lives.findLastIndex(({ from }) => from <= span.from)
@@ -78,13 +77,13 @@ export class MirrorHistory {
       life: life + 1,
       disturbed: this.#deaths.some((death) => touches(death, [span])),
       sealed: this.#lives[life]?.sealed ?? false,
-      unreadable: felt(['unreadable']),
-      unwritable: felt(['full', 'unwritable', 'unreadable']),
+      unreadable: wasAffectedBy(['unreadable']),
+      unwritable: wasAffectedBy(['full', 'unwritable', 'unreadable']),
     }
   }
 
-  #lastingDiskTrouble(): DiskTrouble | undefined {
-    const last = this.#diskTroubles.at(-1)
+  #findActiveDiskFault(): DiskFaultPeriod | undefined {
+    const last = this.#diskFaults.at(-1)
     return last?.period.to === Number.POSITIVE_INFINITY ? last : undefined
   }
 }

@@ -4,13 +4,12 @@ import { loadConfig } from '../../../src/config/load.ts'
 import { startServer } from '../../../src/server/startup/server.ts'
 import { type DiskFault, installDiskFaults, setDiskFault } from './disk-fault.ts'
 
-/*
- * A mirror as a process that a test leads: `node --expose-gc test/server/chaos/mirror-process.ts CONFIG AHEAD_MS`. Its clock
- * and its disk are set by messages; each is answered when it has taken effect. After `stop` nothing is left that keeps
- * the process alive, and it ends by itself. It ends at once when its leader is gone, and not before: Ctrl+C reaches both.
+/**
+ * A mirror process that a test controls: `node --expose-gc test/server/chaos/mirror-process.ts CONFIG AHEAD_MS`.
+ * Messages set its clock and disk faults, and are acknowledged once they take effect. After `stop`, nothing keeps it
+ * alive, so it exits. It also exits when its parent is gone, but ignores Ctrl+C, which reaches both.
  */
 
-/** What the process is told. */
 export type Order =
   | { readonly order: 'clock'; readonly aheadMs: number }
   | { readonly order: 'disk'; readonly fault: DiskFault }
@@ -22,7 +21,7 @@ export interface Usage {
   readonly heapBytes: number
   readonly externalBytes: number
   readonly rssBytes: number
-  /** What keeps the process alive, e.g. `Timeout`, each as often as it is there. */
+  /** The handles that keep the process alive, such as `Timeout`, with one entry per handle. */
   readonly resources: readonly string[]
 }
 
@@ -42,14 +41,14 @@ const server = await startServer({
   now: () => Date.now() + aheadMs,
 })
 process.on('message', (message: { id: number } & Order) => {
-  void obey(message).then((result) => {
+  void execute(message).then((result) => {
     process.send?.({ id: message.id, result })
     if (message.order === 'stop') process.disconnect()
   })
 })
 process.send?.({ url: server.url, caFile: server.caFile })
 
-async function obey(message: Order): Promise<unknown> {
+async function execute(message: Order): Promise<unknown> {
   switch (message.order) {
     case 'clock':
       aheadMs = message.aheadMs

@@ -6,7 +6,7 @@ import type { Step } from './step.ts'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
-/** A signature may be a day older than it says, for a mirror whose clock is behind. */
+/** To a mirror whose clock is behind, signatures are from the future. Up to a day of that is tolerated. */
 const FARTHEST_BEHIND_MS = -12 * HOUR_MS
 
 /** What happens to the mirror, its clock and its disk. */
@@ -55,7 +55,6 @@ async function kill(chaos: Chaos): Promise<void> {
   await start(chaos)
 }
 
-/** At a moment at which much is going on. */
 async function killDuringBurst(chaos: Chaos): Promise<void> {
   const { random, mirror } = chaos
   for (let count = random.int(3, 8); count > 0; count -= 1) {
@@ -86,7 +85,7 @@ async function repairDisk(chaos: Chaos): Promise<void> {
   await chaos.mirror.setDisk({ kind: 'none' })
 }
 
-/** The same folder, and not one connection to any origin. */
+/** Restarts in sealed mode on the same directory, and checks that no origin is contacted. */
 async function seal(chaos: Chaos): Promise<void> {
   const { mirror, world, random } = chaos
   await chaos.drain()

@@ -18,7 +18,7 @@ import { pickRecipe, type Recipe, type Scope } from './trouble.ts'
 import { TrueProvider, TrueVersion } from './truth.ts'
 
 const MAX_FAULTS = 4
-/** Older than a list is used without asking. */
+/** Longer than a version list stays fresh. */
 const OLD_MS = 360_000
 
 /** What happens at the origin. */
@@ -102,7 +102,7 @@ async function withdrawProvider(chaos: Chaos): Promise<void> {
   await chaos.world.withdrawProvider(provider)
 }
 
-/** What was withdrawn comes back as it was. */
+/** Republishes a withdrawn version unchanged. */
 async function publishAgain(chaos: Chaos): Promise<void> {
   const withdrawn = chaos.world.providers.flatMap(({ versions }) =>
     [...versions.values()].filter((version) => version.current === undefined && version.editions.length > 0),
@@ -134,7 +134,7 @@ async function stopOrigin(chaos: Chaos): Promise<void> {
   await chaos.world.troubles.stopOrigin()
 }
 
-/** All that was known of a provider is still told when it is old and the origin is gone. */
+/** A provider's expired metadata must still be served while the origin is down. */
 async function outage(chaos: Chaos): Promise<void> {
   const { random, world } = chaos
   const provider = choosePublished(chaos)
@@ -151,19 +151,19 @@ async function outage(chaos: Chaos): Promise<void> {
   await world.troubles.startOrigin()
 }
 
-/** What the origin did not have some time ago is no word about now, when it cannot be asked. */
+/** An expired "not found" must not be served while the origin is down. */
 async function outageAfterAbsence(chaos: Chaos): Promise<void> {
   const { random, step } = chaos
-  // No other step requests these, so only the answers of this step can be cached.
+  // No other step requests these, so only the responses of this step can be cached.
   const provider = random.chance(0.5) ? choosePublished(chaos) : new TrueProvider(`${LENIENT_HOST}/ghost/never${step}`)
   const version = new TrueVersion(provider, `8.8.${step}`, `8.8.${step}`)
-  const question: Question = { route: 'document', provider, foreign: false, version, platform: undefined }
-  const before = await chaos.pose(question)
+  const request: Question = { route: 'document', provider, foreign: false, version, platform: undefined }
+  const before = await chaos.pose(request)
   await advance(chaos, OLD_MS)
   await stopOrigin(chaos)
-  const after = await chaos.pose(question)
+  const after = await chaos.pose(request)
   if (before?.status === 200 && after?.status === 200)
-    chaos.fail('an absence of long ago is told in an outage', question)
+    chaos.fail('an absence of long ago is told in an outage', request)
   chaos.note('the origin starts')
   await chaos.world.troubles.startOrigin()
 }

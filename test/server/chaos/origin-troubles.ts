@@ -5,11 +5,11 @@ import type { MachineWatch } from './machine-watch.ts'
 import { beginPeriod, endPeriod, type Period, type Span, type Timeline, touches, without } from './timeline.ts'
 import { type Effect, type Recipe, reaches, type Scope, strikes, type Trouble } from './trouble.ts'
 
-/** How long an incomplete release and a 404 are believed (the mirror's defaults). */
+/** How long an incomplete release and a 404 are cached by default. */
 export const BELIEF_MS = 30_000
-/** A request to the origin that was under way when a trouble ended is over after this long. */
+/** An origin request that was running when a fault ended finishes within this time. */
 const SLACK_MS = 4_000
-/** One that the machine delayed goes on until its own limit. */
+/** A request that a busy machine delayed continues until its own timeout. */
 const BUSY_SLACK_MS = 9_000
 
 interface ActiveFault {
@@ -18,7 +18,7 @@ interface ActiveFault {
   readonly transient: boolean
 }
 
-/** What troubles the origin, and has troubled it. Everything that does goes through here. */
+/** Injects all faults into the origin, and keeps their history. */
 export class OriginTroubles {
   readonly #origin: TestOrigin
   readonly #timeline: Timeline
@@ -33,12 +33,12 @@ export class OriginTroubles {
     this.#machine = parts.machine
   }
 
-  /** Faults in force. */
+  /** The number of active faults. */
   get count(): number {
     return this.#faults.length
   }
 
-  /** Makes requests of a scope suffer. Of faults that strike once, only the newest is in force. */
+  /** Injects a fault for the requests in a scope. Only the newest one-time fault stays active. */
   async add(recipe: Recipe, scope: Scope & { kinds: readonly RequestKind[] }): Promise<void> {
     const transient = recipe.times === 1 && recipe.effect === undefined
     if (transient) await this.#clear(({ transient }) => transient)
@@ -53,25 +53,24 @@ export class OriginTroubles {
       ...(recipe.when === undefined ? {} : { when: recipe.when }),
     }
     const effect = mergeEffects(kinds.flatMap((kind) => recipe.effect?.(kind) ?? []))
-    // With few failures, retries still get an honest answer.
+    // With few failures, retries still get a correct response.
     if (recipe.times !== undefined) delete effect?.blocks
-    let trouble: Trouble | undefined
-    const note = (period: Period): void => {
+    let incident: Trouble | undefined
+    const record = (period: Period): void => {
       if (effect === undefined) return
-      trouble = { ...scope, ...effect, name: recipe.name, period }
-      this.#all.push(trouble)
+      incident = { ...scope, ...effect, name: recipe.name, period }
+      this.#all.push(incident)
     }
-    await beginPeriod(note, () => {
-      this.#faults.push({ fault: this.#origin.fault(matcher, recipe.behaviour), trouble, transient })
+    await beginPeriod(record, () => {
+      this.#faults.push({ fault: this.#origin.fault(matcher, recipe.behaviour), trouble: incident, transient })
     })
   }
 
-  /** Notes a trouble that cannot be ended. */
-  note(trouble: Trouble): void {
-    this.#all.push(trouble)
+  /** Records an incident that this class does not end. */
+  note(incident: Trouble): void {
+    this.#all.push(incident)
   }
 
-  /** Ends the fault that has been in force for the longest time. */
   async clearOldest(): Promise<void> {
     const oldest = this.#faults[0]
     await this.#clear((active) => active === oldest)
@@ -85,11 +84,11 @@ export class OriginTroubles {
   /** Refuses connections until `startOrigin`. */
   async stopOrigin(): Promise<void> {
     if (this.#stopped !== undefined) return
-    const note = (period: Period): void => {
+    const record = (period: Period): void => {
       this.#stopped = { name: 'the origin is stopped', statuses: [502, 504], blocks: true, period }
       this.#all.push(this.#stopped)
     }
-    await beginPeriod(note, () => this.#origin.stop())
+    await beginPeriod(record, () => this.#origin.stop())
   }
 
   async startOrigin(): Promise<void> {
@@ -98,20 +97,20 @@ export class OriginTroubles {
     this.#stopped = undefined
   }
 
-  /** Troubles that requests of this scope, asked during `span`, may still feel. */
+  /** The incidents that may still affect requests in this scope during `span`. */
   for(scope: Scope, span: Span): Trouble[] {
-    const busy = this.#machine.busySpans().map((stretch) => busyTrouble(stretch))
-    return [...this.#all, ...busy].filter((trouble) => {
-      if (!reaches(trouble, scope)) return false
-      const { period, memoryMs = BELIEF_MS, slackMs = SLACK_MS } = trouble
+    const busy = this.#machine.busySpans().map((stretch) => toBusyIncident(stretch))
+    return [...this.#all, ...busy].filter((incident) => {
+      if (!reaches(incident, scope)) return false
+      const { period, memoryMs = BELIEF_MS, slackMs = SLACK_MS } = incident
       return touches({ from: period.from, to: period.to + slackMs }, this.#timeline.learnt(span, memoryMs))
     })
   }
 
-  /** The moments of the spans at which the origin could give an honest answer to requests of this scope. */
+  /** The parts of the spans in which the origin could respond correctly to requests in this scope. */
   answering(scope: Scope, spans: readonly Span[]): Span[] {
-    // A limit may not have been noticed yet: it is certain to stop only what it strikes.
-    const blocking = this.#all.filter((trouble) => trouble.blocks === true && strikes(trouble, scope))
+    // The mirror may not have noticed a rate limit yet, so only requests that match it are certainly blocked.
+    const blocking = this.#all.filter((incident) => incident.blocks === true && strikes(incident, scope))
     return without(
       spans,
       blocking.map(({ period }) => period),
@@ -127,14 +126,14 @@ export class OriginTroubles {
   }
 }
 
-/** `HOST/NAMESPACE/TYPE` as the origin's matchers and counts have it: its first host goes without saying. */
+/** `HOST/NAMESPACE/TYPE` as the test origin's matchers and counts expect it, which omits its first host. */
 export function nameAtOrigin({ hosts }: TestOrigin, provider: string): string {
   const prefix = `${hosts[0]}/`
   return provider.startsWith(prefix) ? provider.slice(prefix.length) : provider
 }
 
-/** Answers may be late although nothing misbehaves. This never explains a wrong answer. */
-function busyTrouble({ from, to }: Span): Trouble {
+/** A busy machine explains late responses, but never wrong ones. */
+function toBusyIncident({ from, to }: Span): Trouble {
   const period = { from, certainFrom: from, certainTo: to, to }
   return { name: 'the machine is busy', statuses: [504], slackMs: BUSY_SLACK_MS, period }
 }

@@ -2,7 +2,7 @@ import type { RequestKind } from '../../fixtures/origin/origin-request.ts'
 import type { Scope } from './trouble.ts'
 import type { Edition, TrueProvider, TrueVersion } from './truth.ts'
 
-/** What was asked, in terms of the truth. */
+/** A request to the mirror, in terms of the origin model. */
 export interface Question {
   readonly route: 'index' | 'document' | 'archive'
   readonly provider: TrueProvider
@@ -18,7 +18,6 @@ const KINDS: Readonly<Record<Question['route'], readonly RequestKind[]>> = {
   archive: ['discovery', 'versions', 'download', 'sums', 'signature', 'archive'],
 }
 
-/** Path of what a question asks for. */
 export function pathOf({ route, provider, version, platform = '' }: Question): string {
   const base = `/providers/${provider.name}`
   const spelled = encodeURIComponent(version?.version ?? '')
@@ -27,7 +26,7 @@ export function pathOf({ route, provider, version, platform = '' }: Question): s
   return `${base}/${spelled}/${platform}/archive.zip`
 }
 
-/** The requests to the origin that an answer may depend on. */
+/** The origin requests that the response may depend on. */
 export function scopeOf({ route, provider, version, platform }: Question): Scope {
   return {
     kinds: KINDS[route],

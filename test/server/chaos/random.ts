@@ -14,7 +14,7 @@ export interface Random {
   weighted<K extends string>(weights: Readonly<Record<K, number>>): K
 }
 
-/** Makes the choices of a seed (mulberry32). */
+/** Uses the mulberry32 algorithm. */
 export function createRandom(seed: number): Random {
   let state = seed | 0
   const next = (): number => {

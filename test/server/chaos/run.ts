@@ -11,13 +11,12 @@ import { settle } from './settle.ts'
 import type { Step } from './step.ts'
 import { World } from './world.ts'
 
-/** How to run. */
 export interface RunOptions {
   readonly seed: number
   readonly steps: number
-  /** Between two looks at whether everything becomes exact and is released at rest; default 400. */
+  /** The number of steps between checks for convergence and leaks. Default 400. */
   readonly settleEvery?: number
-  /** Kinds of steps that are left out, e.g. all restarts, to see whether one long life leaks. */
+  /** Kinds of steps to skip, for example all restarts, to see whether a long-running process leaks. */
   readonly except?: (kind: string) => boolean
   /** Ends the run after the step under way. */
   readonly signal?: AbortSignal
@@ -34,29 +33,29 @@ export interface RunReport {
   readonly violation: string | undefined
   /** Steps by kind. */
   readonly kinds: Readonly<Record<string, number>>
-  /** Answers by route, status and cache outcome. */
+  /** Response counts by route, status and cache outcome. */
   readonly answers: Readonly<Record<string, number>>
   readonly lives: number
   readonly rests: readonly Rest[]
 }
 
 const STEPS: Readonly<Record<string, Step>> = { ...CLIENT_STEPS, ...ORIGIN_STEPS, ...MIRROR_STEPS }
-/** Calm and stormy stretches take turns. */
-const STRETCH = 100
+/** Calm phases alternate with stormy phases, which have disruptive faults. */
+const STEPS_PER_PHASE = 100
 const FIRST_PUBLICATIONS = 8
 const STEP_MS = 300_000
 
-/** Drives a mirror and its origin through as many steps as asked, or up to the first violation. */
+/** Runs random steps against a mirror and its origin, and stops at the first violation. */
 export async function run(options: RunOptions): Promise<RunReport> {
   const { seed, steps, settleEvery = 400, except = () => false, signal } = options
   const started = performance.now()
   await using world = await World.create(seed)
   await using mirror = await ChaosMirror.create(world)
-  const knowledge = new Knowledge()
-  const judge = new Judge({ world, knowledge, mirror })
-  const chaos = new Chaos({ random: createRandom(seed), world, mirror, knowledge, judge })
+  const cacheModel = new Knowledge()
+  const checker = new Judge({ world, knowledge: cacheModel, mirror })
+  const chaos = new Chaos({ random: createRandom(seed), world, mirror, knowledge: cacheModel, judge: checker })
   const kinds: Record<string, number> = {}
-  const rests: Rest[] = []
+  const idleSamples: Rest[] = []
   try {
     for (let count = 0; count < FIRST_PUBLICATIONS; count += 1) await ORIGIN_STEPS.publish?.run(chaos)
     await mirror.start({ aheadMs: 0 })
@@ -65,10 +64,11 @@ export async function run(options: RunOptions): Promise<RunReport> {
       await calmDown(chaos)
       const kind = chooseKind(chaos, except)
       kinds[kind] = (kinds[kind] ?? 0) + 1
-      await within(STEPS[kind]?.run(chaos), kind)
-      if (chaos.step % settleEvery === 0 || chaos.step === steps) rests.push(await rest(chaos, rests))
+      await withStepTimeout(STEPS[kind]?.run(chaos), kind)
+      if (chaos.step % settleEvery === 0 || chaos.step === steps)
+        idleSamples.push(await checkWhenIdle(chaos, idleSamples))
     }
-    await within(chaos.drain(), 'the last answers')
+    await withStepTimeout(chaos.drain(), 'the last answers')
   } catch (error) {
     chaos.fail(error instanceof Error ? (error.stack ?? error.message) : String(error))
   }
@@ -78,11 +78,11 @@ export async function run(options: RunOptions): Promise<RunReport> {
   const busySeconds = Math.round(world.machine.busyMs(span) / 1_000)
   const violation = chaos.violation === undefined ? undefined : describe(chaos, seed)
   const { step, answers } = chaos
-  return { seed, steps: step, seconds, busySeconds, violation, kinds, answers, lives: mirror.life, rests }
+  return { seed, steps: step, seconds, busySeconds, violation, kinds, answers, lives: mirror.life, rests: idleSamples }
 }
 
-/** Whatever happens, a step ends. @throws Error */
-async function within(step: Promise<void> | undefined, kind: string): Promise<void> {
+/** @throws Error if the step times out */
+async function withStepTimeout(step: Promise<void> | undefined, kind: string): Promise<void> {
   const late = Promise.withResolvers<never>()
   const timer = setTimeout(() => late.reject(new Error(`${kind}: still not over after ${STEP_MS} ms`)), STEP_MS)
   try {
@@ -92,9 +92,9 @@ async function within(step: Promise<void> | undefined, kind: string): Promise<vo
   }
 }
 
-/** In a calm stretch nothing is in the way. */
+/** Clears all faults at the start of a calm phase. */
 async function calmDown(chaos: Chaos): Promise<void> {
-  if (isStormy(chaos) || chaos.step % STRETCH !== 1) return
+  if (isStormy(chaos) || chaos.step % STEPS_PER_PHASE !== 1) return
   chaos.note('calm')
   await chaos.world.troubles.clearAll()
   await chaos.world.troubles.startOrigin()
@@ -102,7 +102,7 @@ async function calmDown(chaos: Chaos): Promise<void> {
 }
 
 function isStormy({ step }: Chaos): boolean {
-  return Math.floor((step - 1) / STRETCH) % 2 === 1
+  return Math.floor((step - 1) / STEPS_PER_PHASE) % 2 === 1
 }
 
 function chooseKind(chaos: Chaos, except: (kind: string) => boolean): string {
@@ -110,7 +110,7 @@ function chooseKind(chaos: Chaos, except: (kind: string) => boolean): string {
   return chaos.random.weighted(Object.fromEntries(possible.map(([kind, { weight }]) => [kind, weight])))
 }
 
-async function rest(chaos: Chaos, earlier: readonly Rest[]): Promise<Rest> {
+async function checkWhenIdle(chaos: Chaos, earlier: readonly Rest[]): Promise<Rest> {
   await settle(chaos)
   const found = await assertAtRest(chaos, earlier)
   chaos.world.forgetRequests()

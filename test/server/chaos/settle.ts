@@ -10,8 +10,8 @@ const LATEST = 3
 const OTHERS = 3
 
 /**
- * Ends all troubles, lets the clock go on until nothing old is believed any more, and fails unless every answer then
- * becomes exactly what the origin says, but for what is pinned and cached.
+ * Clears all faults, and advances the clock until cached metadata has expired. Fails unless every response then matches
+ * the origin, except for frozen and cached items.
  */
 export async function settle(chaos: Chaos): Promise<void> {
   chaos.note('all troubles end; from here on the answers must become exact')
@@ -27,13 +27,13 @@ export async function settle(chaos: Chaos): Promise<void> {
 }
 
 async function settleIndex(chaos: Chaos, provider: TrueProvider): Promise<void> {
-  const question: Question = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
+  const request: Question = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
   const all = [...provider.versions.values()]
   const listed = all.filter((version) => version.current !== undefined)
   const must = all.filter((version) => listed.includes(version) || recordedNow(chaos, version) > 0)
   const may = all.filter((version) => must.includes(version) || chaos.knowledge.wasAsked(version))
   const known = provider.known.at(-1)?.to === Number.POSITIVE_INFINITY
-  await becomes(chaos, question, (status, body, outcome) => {
+  await pollUntil(chaos, request, (status, body, outcome) => {
     if (known && outcome === 'stale') return false
     if (status === 404) return !known && must.length === 0
     if (status !== 200) return false
@@ -47,7 +47,7 @@ async function settleIndex(chaos: Chaos, provider: TrueProvider): Promise<void> 
 }
 
 async function settleVersion(chaos: Chaos, version: TrueVersion): Promise<void> {
-  const question: Question = {
+  const request: Question = {
     route: 'document',
     provider: version.provider,
     foreign: false,
@@ -55,49 +55,48 @@ async function settleVersion(chaos: Chaos, version: TrueVersion): Promise<void> 
     platform: undefined,
   }
   const { current } = version
-  await becomes(chaos, question, (status, body, outcome) => {
+  await pollUntil(chaos, request, (status, body, outcome) => {
     if (status === 502)
-      return current === undefined || current.verdict !== 'accepted' || mayBePinnedToOther(chaos, version)
+      return current === undefined || current.verdict !== 'accepted' || mayBeFrozenToOtherContent(chaos, version)
     if (status !== 200) return false
     const platforms = Object.keys(body.archives as Record<string, unknown>)
-    // The judge has compared all digests and what is cached; here it is about what must be there.
+    // The response checker covers digests and cached items. This checks only for missing platforms.
     if (platforms.length === 0) return current === undefined
-    if (current?.verdict !== 'accepted' || mayBePinnedToOther(chaos, version)) return true
+    if (current?.verdict !== 'accepted' || mayBeFrozenToOtherContent(chaos, version)) return true
     return outcome !== 'stale' && served(current).every((platform) => platforms.includes(platform))
   })
-  if (current?.verdict !== 'accepted' || mayBePinnedToOther(chaos, version)) return
+  if (current?.verdict !== 'accepted' || mayBeFrozenToOtherContent(chaos, version)) return
   const [platform] = served(current)
   if (platform === undefined) return
-  await becomes(chaos, { ...question, route: 'archive', platform }, (status) => status === 200)
+  await pollUntil(chaos, { ...request, route: 'archive', platform }, (status) => status === 200)
 }
 
-/** Asks until the answer is right; the judge looks at every one of them. */
-async function becomes(
+/** Repeats a request until the response is right. The response checker sees every attempt. */
+async function pollUntil(
   chaos: Chaos,
-  question: Question,
+  request: Question,
   isRight: (status: number, body: Record<string, unknown>, outcome: string) => boolean,
 ): Promise<void> {
   const seen: string[] = []
   for (let tries = 0; tries < MAX_TRIES && chaos.violation === undefined; tries += 1) {
-    const answer = await chaos.pose(question)
-    if (answer === undefined) return
-    const isJson = answer.headers['content-type'] === 'application/json'
-    const outcome = String(answer.headers['terramirror-cache'])
-    if (isRight(answer.status, isJson ? JSON.parse(answer.body.toString()) : {}, outcome)) return
-    seen.push(`${answer.status} ${outcome} ${isJson ? answer.body.toString().slice(0, 600) : ''}`)
-    // What is pinned is checked behind the answers: the check that this answer began needs a moment.
+    const response = await chaos.pose(request)
+    if (response === undefined) return
+    const isJson = response.headers['content-type'] === 'application/json'
+    const outcome = String(response.headers['terramirror-cache'])
+    if (isRight(response.status, isJson ? JSON.parse(response.body.toString()) : {}, outcome)) return
+    seen.push(`${response.status} ${outcome} ${isJson ? response.body.toString().slice(0, 600) : ''}`)
+    // Frozen releases are checked in the background, so give the check that this request started some time.
     await new Promise((resolve) => setTimeout(resolve, 100 * 2 ** tries))
     if (tries > 0) await advance(chaos, 6 * MINUTE_MS)
   }
-  const { provider, version, platform = '' } = question
-  const name = `${question.route} of ${provider.name} ${version?.version ?? ''} ${platform}`
+  const { provider, version, platform = '' } = request
+  const name = `${request.route} of ${provider.name} ${version?.version ?? ''} ${platform}`
   chaos.fail(
     `with all troubles over, ${name} does not become right; the last answer: ${seen.at(-1)}\n    ${version ? historyOf(version) : ''}`,
   )
 }
 
-/** The version is bound to other bytes than those of today, or may be. */
-function mayBePinnedToOther({ knowledge }: Chaos, version: TrueVersion): boolean {
+function mayBeFrozenToOtherContent({ knowledge }: Chaos, version: TrueVersion): boolean {
   const contents = new Set<Content>(version.editions.map(({ content }) => content))
   const pinned = knowledge.pinned(version)
   if (pinned !== undefined && !shrank(version)) return pinned !== version.current?.content

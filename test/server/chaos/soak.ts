@@ -31,7 +31,7 @@ const OPTIONS = {
   help: { type: 'boolean', default: false },
 } satisfies ParseArgsConfig['options']
 
-/** What to do, from the command line. Ends the process if that is wrong, or asks for help. */
+/** Parses the command line. Exits for invalid arguments and for `--help`. */
 function readOptions(): { minutes: number; runs: number; seed: number; steps: number; oneLife: boolean } {
   try {
     const { values } = parseArgs({ options: OPTIONS })
@@ -65,7 +65,7 @@ const interrupted = new AbortController()
 process.once('SIGINT', () => interrupted.abort())
 process.once('SIGTERM', () => interrupted.abort())
 const kinds: Record<string, number> = {}
-const answers: Record<string, number> = {}
+const responseCounts: Record<string, number> = {}
 let steps = 0
 
 for (let count = 0; count < runs && Date.now() < end && !interrupted.signal.aborted; count += 1) {
@@ -75,24 +75,25 @@ for (let count = 0; count < runs && Date.now() < end && !interrupted.signal.abor
     signal: interrupted.signal,
     ...(oneLife ? { except: endsLife } : {}),
   })
-  tell(report)
+  printReport(report)
   if (report.violation !== undefined) {
     console.error(report.violation)
     process.exitCode = 1
     break
   }
 }
-console.log(`${steps} steps in all.\nSteps by kind: ${format(kinds)}\nAnswers: ${format(answers)}`)
+console.log(`${steps} steps in all.\nSteps by kind: ${format(kinds)}\nAnswers: ${format(responseCounts)}`)
 
 function endsLife(kind: string): boolean {
   return /restart|kill|sealed/.test(kind)
 }
 
-function tell(report: RunReport): void {
+function printReport(report: RunReport): void {
   const { seed, seconds, busySeconds, lives, rests, violation } = report
   steps += report.steps
   for (const [kind, count] of Object.entries(report.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count
-  for (const [answer, count] of Object.entries(report.answers)) answers[answer] = (answers[answer] ?? 0) + count
+  for (const [response, count] of Object.entries(report.answers))
+    responseCounts[response] = (responseCounts[response] ?? 0) + count
   const last = rests.at(-1)
   const memory = last === undefined ? '' : `, at rest ${last.heapMB} MB heap and ${last.descriptors} descriptors`
   const result = violation === undefined ? 'no violation' : 'VIOLATION'

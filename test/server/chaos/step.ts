@@ -4,8 +4,8 @@ import type { Chaos } from './chaos.ts'
 export interface Step {
   /** How often it is taken, relative to the others. */
   readonly weight: number
-  /** Taken in stormy stretches only. */
+  /** Only runs in stormy phases. */
   readonly storm?: true
-  /** Does it; choices come from the run's random numbers only, never from answers. */
+  /** Its choices must come only from the run's random numbers, never from responses. */
   readonly run: (chaos: Chaos) => Promise<void>
 }

@@ -5,8 +5,8 @@ export interface Span {
 }
 
 /**
- * How long something held. The change at each end takes a moment, in which both answers are right: it held for certain
- * from `certainFrom` to `certainTo`, perhaps from `from` to `to`. Infinity while it still holds.
+ * When a condition was true: certainly from `certainFrom` to `certainTo`, and possibly from `from` to `to`. Each change
+ * takes time, during which both states are valid. The end is Infinity while the condition lasts.
  */
 export interface Period {
   from: number
@@ -15,28 +15,27 @@ export interface Period {
   to: number
 }
 
-/** A period that begins with what `change` does. `note` has it before: an answer may tell of it while it is made. */
-export async function beginPeriod(note: (period: Period) => void, change: () => unknown): Promise<void> {
+/** Begins a period by running `change`. `record` is called first, because a response may reflect the change early. */
+export async function beginPeriod(record: (period: Period) => void, change: () => unknown): Promise<void> {
   const end = Number.POSITIVE_INFINITY
   const period = { from: performance.now(), certainFrom: end, certainTo: end, to: end }
-  note(period)
+  record(period)
   await change()
   period.certainFrom = performance.now()
 }
 
-/** Ends a period with what `change` does. */
+/** Ends a period by running `change`. */
 export async function endPeriod(period: Period, change: () => unknown): Promise<void> {
   period.certainTo = performance.now()
   await change()
   period.to = performance.now()
 }
 
-/** True if the period may have held at some moment of the spans. */
 export function touches(period: Span, spans: readonly Span[]): boolean {
   return spans.some((span) => period.from <= span.to && span.from <= period.to)
 }
 
-/** What is left of the spans after all moments at which one of the periods held for certain. */
+/** Subtracts only the certain part of each period. */
 export function without(spans: readonly Span[], periods: readonly Period[]): Span[] {
   let left = [...spans]
   for (const { certainFrom, certainTo } of periods) {
@@ -57,10 +56,10 @@ interface Setting {
   readonly aheadMs: number
 }
 
-/** Messages need a moment to the mirror's process. */
+/** The latency of messages to the mirror's process. */
 const TOLERANCE_MS = 50
 
-/** How the clock of the mirror ran: with the real one, ahead of it or behind it by what it was set to. */
+/** Records how far the mirror's clock was ahead of or behind the real clock. */
 export class Timeline {
   readonly #settings: Setting[] = [{ from: Number.NEGATIVE_INFINITY, to: Number.POSITIVE_INFINITY, aheadMs: 0 }]
 
@@ -69,17 +68,17 @@ export class Timeline {
     return this.#settings.at(-1)?.aheadMs ?? 0
   }
 
-  /** Notes that `tell` sets the clock, some time between its call and its end. */
-  async set(aheadMs: number, tell: () => Promise<unknown>): Promise<void> {
+  /** Records that the clock is set at some time while `apply` runs. */
+  async set(aheadMs: number, apply: () => Promise<unknown>): Promise<void> {
     const last = this.#settings.at(-1)
     this.#settings.push({ from: performance.now(), to: Number.POSITIVE_INFINITY, aheadMs })
-    await tell()
+    await apply()
     if (last !== undefined) last.to = performance.now()
   }
 
   /**
-   * When the mirror may have learnt what it still goes by during `span`, if it believes each thing for `limitMs` by its
-   * own clock. What was learnt at a time that lies ahead, by that clock, is believed no more. `span` itself is included.
+   * The times at which the mirror may have fetched data that it still uses during `span`, including `span` itself. Data
+   * is cached for `limitMs` by the mirror's clock, and expires if that clock puts it in the future.
    */
   learnt(span: Span, limitMs: number): Span[] {
     const spans = [span]
@@ -97,7 +96,7 @@ export class Timeline {
     return spans
   }
 
-  /** The last settings, for people: since when (seconds of real time) the clock was ahead by how much. */
+  /** The latest offsets for failure reports, each with the real time in seconds at which it was set. */
   toString(): string {
     const last = this.#settings.slice(-8)
     return last.map(({ from, aheadMs }) => `${(from / 1_000).toFixed(2)}: ${Math.round(aheadMs / 1_000)} s`).join(', ')

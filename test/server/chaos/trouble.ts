@@ -3,7 +3,7 @@ import type { RecordedRequest, RequestKind } from '../../fixtures/origin/origin-
 import type { Random } from './random.ts'
 import type { Period } from './timeline.ts'
 
-/** Which requests to the origin a trouble may reach. What is not given is not looked at. */
+/** Selects requests to the origin. A missing field matches anything. */
 export interface Scope {
   readonly kinds?: readonly RequestKind[]
   readonly host?: string
@@ -14,31 +14,31 @@ export interface Scope {
   readonly platform?: string
 }
 
-/** What a trouble at the origin may lead to, for what is not cached. */
+/** The possible effects of an origin fault on items that are not cached. */
 export interface Effect {
-  /** Statuses that tell of it. */
+  /** The statuses that the mirror may return. */
   readonly statuses: readonly number[]
-  /** It reads as the origin's own word that something is not there. */
+  /** The fault cannot be distinguished from a real "not found". */
   readonly tellsAbsence?: true
   /** The list may come in with entries missing. */
   readonly garbles?: true
-  /** While it lasts no request of its scope is answered honestly. */
+  /** While it lasts, no request in its scope gets a correct response. */
   readonly blocks?: true
-  /** It keeps the whole host from being asked. */
+  /** It pauses all requests to the host. */
   readonly limits?: true
-  /** How long the mirror may go by it, by its own clock; default: as long as an incomplete release is believed. */
+  /** How long the mirror may cache its effect, by the mirror's clock. Default `NEGATIVE_CACHE_TTL_MS`. */
   readonly memoryMs?: number
-  /** How long requests that it struck may go on when it is over. */
+  /** How long affected requests may continue after the fault has ended. */
   readonly slackMs?: number
 }
 
-/** A trouble at the origin, while it lasts and after. */
+/** A current or past fault at the origin. */
 export interface Trouble extends Scope, Effect {
   readonly name: string
   readonly period: Period
 }
 
-/** A way for an origin to misbehave. Without effect: the mirror must cope, and clients may not notice. */
+/** A way for an origin to misbehave. Without `effect`, the mirror must hide the fault from clients. */
 export interface Recipe {
   readonly name: string
   readonly weight: number
@@ -49,33 +49,33 @@ export interface Recipe {
   readonly effect?: (kind: RequestKind) => Effect
 }
 
-const DOCUMENTS: readonly RequestKind[] = ['versions', 'download', 'sums', 'signature']
-const ALL: readonly RequestKind[] = ['discovery', ...DOCUMENTS, 'archive']
+const METADATA_KINDS: readonly RequestKind[] = ['versions', 'download', 'sums', 'signature']
+const ALL: readonly RequestKind[] = ['discovery', ...METADATA_KINDS, 'archive']
 
 const outage = (): Effect => ({ statuses: [502, 504], blocks: true })
 const slowOutage = (): Effect => ({ statuses: [502, 504], blocks: true, slackMs: 9_000 })
-const refusal = (): Effect => ({ statuses: [502] })
+const rejection = (): Effect => ({ statuses: [502] })
 
-/** A missing file of checksums is no absence, and neither is an archive that its document names. */
+/** A 404 for checksums, a signature or a linked archive is an error, and does not mean that the item is missing. */
 function notFound(kind: RequestKind): Effect {
   return kind === 'sums' || kind === 'signature' || kind === 'archive'
-    ? refusal()
+    ? rejection()
     : { statuses: [502, 504], tellsAbsence: true }
 }
 
 /** The mirror sends no request during the pause, and remembers its failures for a while. */
-function limit(pauseMs: number): () => Effect {
+function rateLimit(pauseMs: number): () => Effect {
   return () => ({ statuses: [503], limits: true, blocks: true, memoryMs: pauseMs + 30_000 })
 }
 
 function garbled(kind: RequestKind): Effect {
-  return kind === 'versions' ? { statuses: [502], garbles: true, memoryMs: 330_000 } : refusal()
+  return kind === 'versions' ? { statuses: [502], garbles: true, memoryMs: 330_000 } : rejection()
 }
 
 const isOriginal = ({ url }: RecordedRequest): boolean => !url.startsWith('/at/')
 const once = { times: 1 }
 
-/** All of them. Weights are relative to each other. */
+/** Weights are relative to each other. */
 export const RECIPES: readonly Recipe[] = [
   ...[500, 502, 503, 401, 403, 410].map((status) => {
     return { name: `status ${status}`, weight: 3, kinds: ALL, behaviour: { status }, effect: outage }
@@ -84,8 +84,8 @@ export const RECIPES: readonly Recipe[] = [
   { name: 'broken connections', weight: 6, kinds: ALL, behaviour: { drop: true }, effect: outage },
   { name: 'torn bodies', weight: 4, kinds: ALL, behaviour: { torn: 0.5 }, effect: outage },
   { name: 'torn chunked bodies', weight: 3, kinds: ALL, behaviour: { tornChunked: 0.5 }, effect: outage },
-  { name: 'short bodies', weight: 4, kinds: ALL, behaviour: { shortChunked: 0.6 }, effect: refusal },
-  { name: 'empty bodies', weight: 4, kinds: ALL, behaviour: { body: '' }, effect: refusal },
+  { name: 'short bodies', weight: 4, kinds: ALL, behaviour: { shortChunked: 0.6 }, effect: rejection },
+  { name: 'empty bodies', weight: 4, kinds: ALL, behaviour: { body: '' }, effect: rejection },
   {
     name: 'web pages',
     weight: 6,
@@ -97,26 +97,26 @@ export const RECIPES: readonly Recipe[] = [
   {
     name: 'wrong bytes',
     weight: 10,
-    kinds: [...DOCUMENTS, 'archive'],
+    kinds: [...METADATA_KINDS, 'archive'],
     behaviour: { wrongBytes: true },
     effect: garbled,
   },
   { name: 'stalls', weight: 2, kinds: ALL, behaviour: { stall: 0.5 }, effect: slowOutage },
   { name: 'silence', weight: 1, kinds: ALL, behaviour: { hang: true }, times: 2, effect: slowOutage },
-  { name: 'status 429', weight: 3, kinds: ALL, behaviour: { status: 429 }, effect: limit(5_000) },
+  { name: 'status 429', weight: 3, kinds: ALL, behaviour: { status: 429 }, effect: rateLimit(5_000) },
   ...[1, 30, 120].map((seconds) => ({
     name: `status 429 for ${seconds} s`,
     weight: 1,
     kinds: ALL,
     behaviour: { status: 429, headers: { 'retry-after': String(seconds) } },
-    effect: limit(seconds * 1_000),
+    effect: rateLimit(seconds * 1_000),
   })),
   {
     name: 'an exhausted limit',
     weight: 1,
     kinds: ALL,
     behaviour: { status: 403, headers: { 'x-ratelimit-remaining': '0' } },
-    effect: limit(5_000),
+    effect: rateLimit(5_000),
   },
 
   { name: 'compression', weight: 6, kinds: ALL, behaviour: { gzip: true } },
@@ -143,26 +143,25 @@ export const RECIPES: readonly Recipe[] = [
   { name: 'one stall', weight: 1, kinds: ALL, behaviour: { stall: 0.4 }, ...once },
 ]
 
-/** One of those recipes, as often as their weights say. */
+/** Picks a matching recipe at random, by weight. */
 export function pickRecipe(random: Random, which: (recipe: Recipe) => boolean): Recipe {
   const possible = RECIPES.filter(which)
   const weights = Object.fromEntries(possible.map(({ weight }, index) => [String(index), weight]))
   return possible[Number(random.weighted(weights))] ?? random.pick(possible)
 }
 
-/** True if requests of the scope may feel the trouble: a limit keeps its whole host from being asked. */
-export function reaches(trouble: Scope & Effect, scope: Scope): boolean {
-  return trouble.limits === true ? sameHost(trouble, scope) : strikes(trouble, scope)
+/** A rate limit affects all requests to its host, even those outside its scope. */
+export function reaches(fault: Scope & Effect, scope: Scope): boolean {
+  return fault.limits === true ? sameHost(fault, scope) : strikes(fault, scope)
 }
 
-/** True if the trouble may strike requests of the scope themselves. */
-export function strikes(trouble: Scope, scope: Scope): boolean {
-  const { kinds } = trouble
+export function strikes(fault: Scope, scope: Scope): boolean {
+  const { kinds } = fault
   return (
-    sameHost(trouble, scope) &&
+    sameHost(fault, scope) &&
     (kinds === undefined || scope.kinds === undefined || kinds.some((kind) => scope.kinds?.includes(kind))) &&
     (['provider', 'version', 'platform'] as const).every(
-      (field) => trouble[field] === undefined || scope[field] === undefined || trouble[field] === scope[field],
+      (field) => fault[field] === undefined || scope[field] === undefined || fault[field] === scope[field],
     )
   )
 }

@@ -16,7 +16,7 @@ export interface Content {
   readonly archives: ReadonlyMap<string, TrueArchive>
 }
 
-/** What a mirror has to make of an edition. `unsigned`: accepted unless the provider was seen signed before. */
+/** How the mirror must treat an edition. `unsigned` is accepted unless the provider was seen signed before. */
 export type Verdict = 'accepted' | 'refused' | 'unsigned'
 
 /** One state of a version at the origin. */
@@ -24,7 +24,7 @@ export interface Edition {
   readonly content: Content
   readonly platforms: readonly string[]
   readonly verdict: Verdict
-  /** Platforms whose document contradicts SHA256SUMS. */
+  /** Platforms whose metadata contradicts SHA256SUMS. */
   readonly refusedPlatforms: readonly string[]
   readonly signed: boolean
   readonly period: Period
@@ -62,12 +62,12 @@ export class TrueVersion {
     return [...new Set(this.editions.flatMap(({ platforms }) => platforms))]
   }
 
-  /** The editions that stood at the origin at some moment of the spans. */
+  /** The editions that were published at any time during the spans. */
   during(spans: readonly Span[]): Edition[] {
     return this.editions.filter(({ period }) => touches(period, spans))
   }
 
-  /** True if the origin may have had nothing of it at a moment of the spans. */
+  /** True if the version may have been unpublished at any time during the spans. */
   mayBeGone(spans: readonly Span[]): boolean {
     const periods = this.editions.map(({ period }) => period)
     return without(spans, periods).length > 0
@@ -85,7 +85,7 @@ export class TrueProvider {
   readonly namespace: string
   readonly type: string
   readonly versions = new Map<string, TrueVersion>()
-  /** When the origin knew the provider, be it without any version. */
+  /** When the provider existed at the origin, even without versions. */
   readonly known: Period[] = []
 
   constructor(name: string) {
@@ -99,22 +99,22 @@ export class TrueProvider {
     return `${this.host}/${this.namespace}/${this.type}`
   }
 
-  /** The version, made if it has never been heard of. */
+  /** Gets or creates a version. */
   version(version: string, spelling = version): TrueVersion {
     const found = this.versions.get(version) ?? new TrueVersion(this, version, spelling)
     this.versions.set(version, found)
     return found
   }
 
-  /** True if the origin may have said 404 to its list at a moment of the spans. */
+  /** True if the origin may have returned 404 for the version list at any time during the spans. */
   mayBeUnknown(spans: readonly Span[]): boolean {
     return without(spans, this.known).length > 0
   }
 
   /** True if a signed edition was published by that moment: the mirror may have seen it. */
-  mayBeTrusted(moment: number): boolean {
+  mayBeTrusted(time: number): boolean {
     return [...this.versions.values()].some(({ editions }) =>
-      editions.some(({ signed, verdict, period }) => signed && verdict === 'accepted' && period.from <= moment),
+      editions.some(({ signed, verdict, period }) => signed && verdict === 'accepted' && period.from <= time),
     )
   }
 }

@@ -6,9 +6,9 @@ import type { MachineWatch } from './machine-watch.ts'
 /** A request that the mirror has given up may take a moment to end at the origin. */
 const LINGER_MS = 700
 /** On a busy machine it takes longer. */
-const MAX_LOOKS = 10
+const MAX_CHECKS = 10
 
-/** Sees whether the mirror asks for one archive twice at a time. */
+/** Detects concurrent requests to the origin for the same archive. */
 export class TwinWatch {
   /** Keys of requests that ran side by side for long. */
   readonly found: string[] = []
@@ -22,28 +22,31 @@ export class TwinWatch {
     this.renew()
   }
 
-  /** The newest fault is asked first: this one sees every request, and strikes none. After each new fault and reset. */
+  /**
+   * Observes requests through a fault that never matches. The newest fault is evaluated first, so call this after each
+   * new fault and reset.
+   */
   renew(): void {
     this.#fault?.clear()
     this.#fault = this.#origin.fault({ kind: 'archive', when: (request) => this.#watch(request) }, {})
   }
 
   #watch(request: RecordedRequest): false {
-    const twins = this.#origin.requests.filter((other) => other !== request && isPending(other, request.key))
-    if (twins.length > 0) this.#lookLater(request, twins, 1)
+    const duplicates = this.#origin.requests.filter((other) => other !== request && isPending(other, request.key))
+    if (duplicates.length > 0) this.#checkLater(request, duplicates, 1)
     return false
   }
 
-  #lookLater(request: RecordedRequest, twins: readonly RecordedRequest[], looks: number): void {
+  #checkLater(request: RecordedRequest, duplicates: readonly RecordedRequest[], attempt: number): void {
     const from = performance.now()
-    const look = (): void => {
+    const check = (): void => {
       const { key } = request
-      if (!isPending(request, key) || !twins.some((twin) => isPending(twin, key))) return
+      if (!isPending(request, key) || !duplicates.some((duplicate) => isPending(duplicate, key))) return
       const busy = this.#machine.busyMs({ from, to: performance.now() }) > 0
-      if (busy && looks < MAX_LOOKS) this.#lookLater(request, twins, looks + 1)
+      if (busy && attempt < MAX_CHECKS) this.#checkLater(request, duplicates, attempt + 1)
       else this.found.push(key)
     }
-    setTimeout(look, LINGER_MS).unref()
+    setTimeout(check, LINGER_MS).unref()
   }
 }
 

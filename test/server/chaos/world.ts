@@ -19,8 +19,8 @@ import { type Content, type Edition, TrueProvider, type TrueVersion } from './tr
 import { TwinWatch } from './twin-watch.ts'
 
 /**
- * The truth: what the origin publishes and published, and what troubles it has and had. Everything that changes the
- * origin goes through here, so that the model knows as much as a witness would, and nothing of the mirror's inside.
+ * The origin's current and past releases and faults. All changes to the origin go through this class, so the model
+ * knows everything that is visible from outside, and nothing about the mirror's internals.
  */
 export class World implements AsyncDisposable {
   readonly timeline = new Timeline()
@@ -30,7 +30,7 @@ export class World implements AsyncDisposable {
   readonly #seed: number
   readonly #signers: Signers
   readonly #providers = new Map<string, TrueProvider>()
-  readonly #twins: TwinWatch
+  readonly #duplicates: TwinWatch
   #contents = 0
 
   private constructor(seed: number, origin: TestOrigin, signers: Signers) {
@@ -38,7 +38,7 @@ export class World implements AsyncDisposable {
     this.origin = origin
     this.#signers = signers
     this.troubles = new OriginTroubles({ origin, timeline: this.timeline, machine: this.machine })
-    this.#twins = new TwinWatch(origin, this.machine)
+    this.#duplicates = new TwinWatch(origin, this.machine)
   }
 
   static async create(seed: number): Promise<World> {
@@ -53,12 +53,12 @@ export class World implements AsyncDisposable {
     return [...this.#providers.values()]
   }
 
-  /** Archives that were asked for twice at a time. */
+  /** Archives that were requested twice concurrently. */
   get twins(): readonly string[] {
-    return this.#twins.found
+    return this.#duplicates.found
   }
 
-  /** How often the origin was asked for this archive, since its log was last forgotten. */
+  /** How often this archive was requested from the origin, since its log was last cleared. */
   archiveRequests({
     provider,
     version,
@@ -108,7 +108,6 @@ export class World implements AsyncDisposable {
     )
   }
 
-  /** Takes a version away. */
   async withdraw(version: TrueVersion): Promise<void> {
     const { current } = version
     if (current === undefined) return
@@ -118,23 +117,22 @@ export class World implements AsyncDisposable {
     await (listed === undefined ? take() : endPeriod(listed, take))
   }
 
-  /** Takes a whole provider away. */
   async withdrawProvider(provider: TrueProvider): Promise<void> {
     for (const version of provider.versions.values()) await this.withdraw(version)
     const known = provider.known.at(-1)
     if (known !== undefined) await endPeriod(known, () => this.origin.withdraw(provider.name))
   }
 
-  /** Makes requests of a scope suffer. */
+  /** Injects a fault for the requests in a scope. */
   async addFault(recipe: Recipe, scope: Scope & { kinds: readonly RequestKind[] }): Promise<void> {
     await this.troubles.add(recipe, scope)
-    this.#twins.renew()
+    this.#duplicates.renew()
   }
 
-  /** Forgets the origin's log. Only while nothing is under way. Troubles stay: a clock that is set back meets them again. */
+  /** Clears the origin's log. No request may be pending. Past faults stay, because the clock may be set back. */
   forgetRequests(): void {
     this.origin.reset()
-    this.#twins.renew()
+    this.#duplicates.renew()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -142,7 +140,7 @@ export class World implements AsyncDisposable {
     await this.origin[Symbol.asyncDispose]()
   }
 
-  /** Ends an edition. Documents and files of two may be seen mixed; that is refused, and asked again some time later. */
+  /** Ends an edition. The mirror may see a mix of two editions, which it rejects and fetches again later. */
   async #change(version: TrueVersion, ended: Edition | undefined, change: () => unknown): Promise<void> {
     if (ended === undefined) {
       await change()
@@ -159,7 +157,7 @@ export class World implements AsyncDisposable {
   }
 }
 
-/** Begins a period with what `change` does, unless one lasts. */
+/** Runs `change`, and begins a period unless one is active. */
 async function begin(periods: Period[], change: () => Promise<void>): Promise<void> {
   if (periods.at(-1)?.to === Number.POSITIVE_INFINITY) await change()
   else await beginPeriod((period) => periods.push(period), change)

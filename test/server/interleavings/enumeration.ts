@@ -7,7 +7,7 @@ const IS_COMPLETE = process.env.HEAVY !== undefined
 
 interface Cases {
   readonly states: readonly Step[][]
-  /** Each is held beside each, and crashes. */
+  /** Each operation is paused while each other one runs, and is also crashed. */
   readonly operations: readonly Step[]
   /** These run beside each operation too. */
   readonly sequences: readonly Step[][]
@@ -53,8 +53,8 @@ const IN_HOUSE: Cases = {
 }
 
 /**
- * Defines a test for each operation in each state. It holds the operation at one point after another, and runs each
- * other operation meanwhile. `npm run test:large` runs every schedule, and other runs one in `sampleEvery`.
+ * Defines a test for each operation in each state. It pauses the operation at each point in turn, and runs every other
+ * operation meanwhile. `npm run test:large` runs all schedules, and other runs one in `sampleEvery`.
  */
 export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: number }): void {
   const isPossible = (step: Step): boolean => setup.kind === 'provider' || !/platform|directory/.test(step)
@@ -72,20 +72,20 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
   afterAll(() => void vi.restoreAllMocks())
 
   test.each(tests)(
-    'after %s, %s keeps the invariants whatever happens beside it',
+    'after %s, %s keeps the cache consistent despite any concurrent operation or crash',
     { timeout: 900_000 },
     async (_, held, before) => {
       const points = await findPoints({ setup, before, held })
       const schedules = others.flatMap((beside) =>
-        points.flatMap((point, holdAt) => (isWorthHolding(point, { setup, beside }) ? { point, holdAt, beside } : [])),
+        points.flatMap((point, holdAt) => (isWorthPausing(point, { setup, beside }) ? { point, holdAt, beside } : [])),
       )
       // Each state starts at another point, so that together they cover more of each pair of operations.
       const start = Math.floor((Math.min(stride, schedules.length) * states.indexOf(before)) / states.length)
       const faults: Record<string, string> = {}
       const chosen = schedules.filter((each, index) => index % stride === start || needsHold(each))
       for (const { point, holdAt, beside } of chosen) {
-        for (const promise of await play({ setup, before, held, holdAt, beside })) {
-          faults[`${promise}: broken by ${beside}`] = `point ${holdAt}, ${point}`
+        for (const invariant of await play({ setup, before, held, holdAt, beside })) {
+          faults[`${invariant}: broken by ${beside}`] = `point ${holdAt}, ${point}`
         }
       }
       expect(faults).toEqual({})
@@ -93,7 +93,7 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
   )
 }
 
-function isWorthHolding(point: string, { setup, beside }: Pick<Schedule, 'setup' | 'beside'>): boolean {
+function isWorthPausing(point: string, { setup, beside }: Pick<Schedule, 'setup' | 'beside'>): boolean {
   const isWrite = /^after \w+\.(put|delete|commit|write|upload|append|replace|remove)/.test(point)
   // Only writes outlast a crash.
   if (beside === 'crash') return isWrite

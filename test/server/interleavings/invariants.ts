@@ -14,8 +14,8 @@ import type { World } from './world.ts'
 
 const log = silentLog()
 
-/** Notes that `promise` is broken, unless it holds. */
-export type Check = (holds: unknown, promise: string) => void
+/** Records that `invariant` is broken, unless `holds` is truthy. */
+export type Check = (holds: unknown, invariant: string) => void
 
 /** The digests of a replica's items by name, read from its disk. Checks that their records are complete. */
 export async function checkDisk({ disk }: Replica, world: World, check: Check): Promise<Map<string, string>> {

@@ -10,7 +10,7 @@ import { ScriptedUpstream } from '../mirror/scripted-upstream.ts'
 
 export const HOST = widget.hostname
 export const VERSION = '1.0.0'
-/** A version with the same bytes as `VERSION`, so that both share their blobs. */
+/** A version with the same bytes as `VERSION_UNDER_TEST`, so that both share their blobs. */
 export const TWIN = '2.0.0'
 
 export type Watch = <T extends object>(label: string, target: T, methods: readonly (keyof T)[]) => T
@@ -21,7 +21,7 @@ export class Origin {
   readonly tombstones = new Map<string, Tombstone>()
   readonly #providers = new ScriptedUpstream()
   readonly #modules = new ScriptedModuleUpstream()
-  /** True once `unpublish` has deleted the files of `VERSION`. */
+  /** True once `unpublish` has deleted the files of `VERSION_UNDER_TEST`. */
   isDeleted = false
 
   constructor() {

@@ -29,7 +29,7 @@ import type { Scheduler } from './scheduler.ts'
 const log = silentLog()
 const nothingToClose = { [Symbol.asyncDispose]: async () => undefined }
 
-/** What outlives a process. */
+/** The state that survives a restart. */
 export class Disk {
   readonly records = new MemoryRecordStore()
   readonly blobs = new MemoryBlobStore()

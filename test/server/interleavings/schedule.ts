@@ -26,7 +26,7 @@ export async function findPoints({ setup, before, held }: Omit<Schedule, 'holdAt
   return [...world.scheduler.points]
 }
 
-/** Returns the promises that a schedule breaks. */
+/** Returns the invariants that a schedule breaks. */
 export async function play({ setup, before, held, holdAt, beside }: Schedule): Promise<Set<string>> {
   await using world = await World.open(setup)
   const { scheduler } = world
@@ -48,16 +48,16 @@ export async function play({ setup, before, held, holdAt, beside }: Schedule): P
   return run.broken
 }
 
-/** Performs steps, and checks the promises that depend on what has happened so far. */
+/** Performs steps, and checks the invariants that depend on what has happened so far. */
 class Run {
   readonly broken = new Set<string>()
   readonly #world: World
   readonly #item: string
   readonly #started: Step[] = []
-  /** Those whose mirror has confirmed the pin, and whether they have had the item since. */
+  /** The disks whose mirror has confirmed the pin, and whether they have had the item since. */
   readonly #pinned = new Map<Disk, boolean>()
   readonly #digests = new Set<unknown>()
-  readonly #check: Check = (holds, promise) => void (holds || this.broken.add(promise))
+  readonly #check: Check = (holds, invariant) => void (holds || this.broken.add(invariant))
 
   constructor(world: World) {
     this.#world = world
@@ -88,7 +88,7 @@ class Run {
     }
   }
 
-  /** What must hold at every moment, because the process may be killed at any. */
+  /** Checks the invariants that must always hold, because the process may be killed at any time. */
   async checkDisks(): Promise<void> {
     for (const replica of this.#world.replicas) {
       const digest = (await checkDisk(replica, this.#world, this.#check)).get(this.#item)

@@ -8,13 +8,13 @@ export interface Caller {
   hasCrashed: boolean
 }
 
-/** Sees every call that leaves a mirror, and can hold one. All callees are in memory, so the order is repeatable. */
+/** Intercepts every call that leaves a mirror, and can pause one. Callees are in memory, so the order is repeatable. */
 export class Scheduler {
   /** The moments before and after each call since the last `holdAt`, as `before records.put(KEY)`. */
   points: string[] = []
   #hold: { index: number; resumed: Promise<void> } | undefined
 
-  /** Holds the call that reaches this point, counted from now, until the result is called. */
+  /** Pauses the call that reaches this point, counted from now. Returns a function that resumes it. */
   holdAt(index: number): () => void {
     const { promise: resumed, resolve } = Promise.withResolvers<void>()
     this.points = []
@@ -22,7 +22,7 @@ export class Scheduler {
     return resolve
   }
 
-  /** Waits until all work has ended, is held, or waits for something that is held. */
+  /** Waits until all work has ended, is paused, or is waiting for paused work. */
   async settle(): Promise<void> {
     for (let turns = 0; turns < QUIET_TURNS; turns++) {
       const before = this.points.length

@@ -7,9 +7,9 @@ import { World } from './world.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 
-describe.each(['provider', 'module'] as const)('a %s', (kind) => {
-  describe('of a registry', () => testInterleavings({ kind }, { sampleEvery: 23 }))
-  describe('of an in-house origin', () => testInterleavings({ kind, isInHouse: true }, { sampleEvery: 23 }))
+describe.each(['provider', 'module'] as const)('a %s on a single mirror', (kind) => {
+  describe('a registry origin', () => testInterleavings({ kind }, { sampleEvery: 23 }))
+  describe('an in-house origin', () => testInterleavings({ kind, isInHouse: true }, { sampleEvery: 23 }))
 })
 
 test('a purge before the inventory is loaded leaves the blob that another item needs', async () => {

@@ -9,12 +9,12 @@ function create(max: number, idleMs = 100) {
   return { clock, dropped, labels: new LimitedLabels({ max, idleMs, onDrop, now: () => clock.ms }) }
 }
 
-it('the first values keep their names, and those beyond the limit share one', () => {
+it('metric label values beyond the limit are reported as "other"', () => {
   const { labels } = create(2)
   expect(['a', 'b', 'c', 'a', 'b'].map((value) => labels.of(value))).toEqual(['a', 'b', 'other', 'a', 'b'])
 })
 
-it('a new value replaces an idle one, the least recently used first', () => {
+it('a new metric label value replaces the least recently used value once that is idle', () => {
   const { labels, clock, dropped } = create(2)
   labels.of('a')
   labels.of('b')
@@ -27,7 +27,7 @@ it('a new value replaces an idle one, the least recently used first', () => {
   expect(labels.of('b')).toBe('other')
 })
 
-it('the limit is never exceeded, and replaced values are no longer used', () => {
+it('the number of active metric label values never exceeds the limit', () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(20), fc.nat(80))), (steps) => {
       const { labels, clock, dropped } = create(5)

@@ -6,10 +6,10 @@ import { makeTempFolder } from '../store/temp-folder.ts'
 
 const none = { server: undefined, authority: undefined }
 
-it('values are current when the metrics are read', async () => {
-  await using folder = await makeTempFolder()
-  const authority = await createTestAuthority()
-  const certificates = { ...none, authority: authority.caPem }
+it('readiness, item count, disk and certificate gauges are updated at each scrape', async () => {
+  await using directory = await makeTempFolder()
+  const ca = await createTestAuthority()
+  const certificates = { ...none, authority: ca.caPem }
   let ready = false
   const metrics = new Metrics({ origins: [], perProvider: false })
   showLiveValues(metrics, {
@@ -17,7 +17,7 @@ it('values are current when the metrics are read', async () => {
     origins: () => [],
     countItems: (kind) => (kind === 'provider' ? 3 : undefined),
     certificates: () => certificates,
-    dataDir: folder.path,
+    dataDir: directory.path,
   })
   expect(await metrics.text()).toMatch(/^terramirror_ready 0$/m)
   ready = true
@@ -32,7 +32,7 @@ it('values are current when the metrics are read', async () => {
   expect(text).not.toContain('certificate="server"')
 })
 
-it('without the size of the disk, all other metrics are still there', async () => {
+it('if the disk cannot be measured, only the disk gauges are missing from the metrics', async () => {
   const metrics = new Metrics({ origins: [], perProvider: false })
   const live = { isReady: () => true, origins: () => [], countItems: () => undefined, certificates: () => none }
   showLiveValues(metrics, { ...live, dataDir: '/nowhere/at/all' })

@@ -3,11 +3,11 @@ import { ClientWork } from '../../../src/server/mirror/client-work.ts'
 
 const signal = new AbortController().signal
 
-it('a job does not wait if no client is waiting', async () => {
+it('a background job does not wait if no client fetch is running', async () => {
   await new ClientWork().giveWay({ maxMs: 60_000, signal })
 })
 
-it('a job waits until the last piece of work of clients has ended', async () => {
+it('a background job waits until the last client fetch has ended', async () => {
   const work = new ClientWork()
   work.count(1)
   work.count(1)
@@ -22,7 +22,7 @@ it('a job waits until the last piece of work of clients has ended', async () => 
   await waiting
 })
 
-it('a job waits no longer than it must, and not at all once it has ended', async () => {
+it('a background job stops waiting for client fetches after maxMs, or when it is canceled', async () => {
   const work = new ClientWork()
   work.count(1)
   await work.giveWay({ maxMs: 5, signal })

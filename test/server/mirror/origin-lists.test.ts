@@ -8,7 +8,7 @@ import { hang, outage, providerNotFound } from './scripted-upstream.ts'
 
 const KEY = 'versions registry.example.test/acme/widget'
 
-/** A list that says which copy of it this is. */
+/** `copy` identifies the fetch that returned the list. */
 interface TestList extends OriginList {
   readonly copy: string
 }
@@ -62,8 +62,8 @@ function isTestList(stored: unknown): stored is TestList {
 }
 
 async function get(lists: TestLists, deadlineMs?: number): Promise<CacheResult<string>> {
-  const answer = await lists.get(widget, newCall(deadlineMs))
-  return { ...answer, value: answer.value.copy }
+  const result = await lists.get(widget, newCall(deadlineMs))
+  return { ...result, value: result.value.copy }
 }
 
 function goDown(): void {
@@ -72,14 +72,14 @@ function goDown(): void {
   }
 }
 
-function answerAbsent(): void {
+function respondNotFound(): void {
   origin = async () => {
     throw providerNotFound(widget)
   }
 }
 
-describe('while it is fresh', () => {
-  it('a list is used without a request, up to the last millisecond, and by the next process too', async () => {
+describe('a fresh version list', () => {
+  it('a version list is served from the cache until it expires, also after a restart', async () => {
     const first = createLists()
     expect(await get(first)).toEqual({ value: 'copy 1', outcome: 'miss' })
     clock.advance(freshness.freshForMs - 1)
@@ -90,7 +90,7 @@ describe('while it is fresh', () => {
     expect(fetched).toBe(2)
   })
 
-  it('its age counts from the request, not from the answer', async () => {
+  it("a version list's age counts from the start of the request, not from the response", async () => {
     origin = async () => {
       clock.advance(freshness.freshForMs)
       return 'slow copy'
@@ -101,16 +101,16 @@ describe('while it is fresh', () => {
     expect(await get(slow)).toEqual({ value: 'next copy', outcome: 'miss' })
   })
 
-  it('simultaneous callers cause one request', async () => {
+  it('concurrent requests for a version list cause one origin request', async () => {
     const lists = createLists()
-    const answers = await Promise.all([get(lists), get(lists), get(lists)])
-    expect(answers.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced', 'coalesced'])
+    const results = await Promise.all([get(lists), get(lists), get(lists)])
+    expect(results.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced', 'coalesced'])
     expect(fetched).toBe(1)
   })
 })
 
-describe('when it is old', () => {
-  it('and the origin is down, it is served as stale, with the reason', async () => {
+describe('an expired version list', () => {
+  it('an expired version list is served stale, with the cause, if the origin is down', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
@@ -121,7 +121,7 @@ describe('when it is old', () => {
     expect(await get(lists)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs + 1 })
   })
 
-  it('and the origin hangs, it is served as stale after the grace; the refresh continues', async () => {
+  it('a version list is served stale after the grace period if the origin hangs, and the refresh continues', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
@@ -141,7 +141,7 @@ describe('when it is old', () => {
     expect(fetched).toBe(2)
   })
 
-  it('after a failure it is served at once, without a request, during the back-off', async () => {
+  it('after a failed refresh, a version list is served stale without origin requests during the backoff', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
@@ -156,7 +156,7 @@ describe('when it is old', () => {
     expect(fetched).toBe(3)
   })
 
-  it('a success ends the back-off', async () => {
+  it('a successful fetch of a version list ends the backoff', async () => {
     const lists = createLists({ freshForMs: 1_000 })
     await get(lists)
     clock.advance(1_000)
@@ -168,7 +168,7 @@ describe('when it is old', () => {
     expect(await get(lists)).toEqual({ value: 'copy 4', outcome: 'miss' })
   })
 
-  it('the refresh has its own deadline, and ends with the process', async () => {
+  it("a version list refresh outlives the client's deadline, and is aborted at shutdown", async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
@@ -185,8 +185,8 @@ describe('when it is old', () => {
   })
 })
 
-describe('with nothing cached', () => {
-  it('the caller waits until its deadline, and the refresh continues for the next one', async () => {
+describe('an uncached version list', () => {
+  it('a request for an uncached version list times out, and the next request joins the running fetch', async () => {
     const lists = createLists()
     const gate = Promise.withResolvers<string>()
     origin = () => gate.promise
@@ -197,7 +197,7 @@ describe('with nothing cached', () => {
     expect(fetched).toBe(1)
   })
 
-  it('an outage is reported, and never remembered', async () => {
+  it('an origin outage is reported to the client, and never cached', async () => {
     const lists = createLists()
     goDown()
     expect(await failureOf(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
@@ -206,7 +206,7 @@ describe('with nothing cached', () => {
     expect(await get(lists)).toEqual({ value: 'back again', outcome: 'miss' })
   })
 
-  it('a bug is taken neither for an outage nor for a 404', async () => {
+  it('an unexpected exception during a version list fetch is rethrown, and not cached', async () => {
     const lists = createLists()
     origin = async () => {
       throw new TypeError('a bug')
@@ -216,10 +216,10 @@ describe('with nothing cached', () => {
   })
 })
 
-describe('an absence', () => {
-  it('is remembered for a short time, by the next process too, then checked again', async () => {
+describe('a 404 from the origin', () => {
+  it('a 404 for a version list is cached briefly, also across a restart', async () => {
     const lists = createLists()
-    answerAbsent()
+    respondNotFound()
     expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     clock.advance(freshness.notFoundForMs - 1)
     expect(await failureOf(get(createLists()))).toMatchObject({
@@ -233,19 +233,19 @@ describe('an absence', () => {
     expect(await get(lists)).toEqual({ value: 'published since', outcome: 'miss' })
   })
 
-  it('is reported even if a list is cached: a 404 never becomes stale', async () => {
+  it('a 404 from the origin replaces an expired version list, which is not served stale', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
-    answerAbsent()
+    respondNotFound()
     expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     expect(fetched).toBe(2)
   })
 
-  it('is not reported during a later outage', async () => {
+  it('an expired 404 is not served during a later outage', async () => {
     const lists = createLists()
-    answerAbsent()
+    respondNotFound()
     await failureOf(get(lists))
     clock.advance(freshness.notFoundForMs)
     goDown()
@@ -256,7 +256,7 @@ describe('an absence', () => {
 describe('a clock that is set back', () => {
   const year = 365 * 86_400_000
 
-  it('does not keep a list fresh forever', async () => {
+  it('a cached version list expires when the clock is set back', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(-year)
@@ -264,16 +264,16 @@ describe('a clock that is set back', () => {
     expect(await get(lists)).toMatchObject({ value: 'copy 2', outcome: 'hit' })
   })
 
-  it('does not keep a 404 forever', async () => {
+  it('a cached 404 expires when the clock is set back', async () => {
     const lists = createLists()
-    answerAbsent()
+    respondNotFound()
     await failureOf(get(lists))
     clock.advance(-year)
     origin = async () => 'there'
     expect(await get(lists)).toMatchObject({ value: 'there' })
   })
 
-  it('does not prolong the back-off', async () => {
+  it('setting the clock back does not prolong the backoff after an outage', async () => {
     const lists = createLists()
     await get(lists)
     clock.advance(freshness.freshForMs)
@@ -285,7 +285,7 @@ describe('a clock that is set back', () => {
   })
 })
 
-describe('what another program left in the cache', () => {
+describe('invalid cache entries', () => {
   const at = new StillClock().now()
   const foreign: unknown[] = [
     'text',
@@ -304,13 +304,16 @@ describe('what another program left in the cache', () => {
     { at, absent: { code: 7, message: 'x' } },
     { at: null, value: listOf('x') },
   ]
-  it.each(foreign.map((content) => ({ content })))('is as good as nothing: $content', async ({ content }) => {
-    await cache.set(KEY, content)
-    expect(await get(createLists())).toEqual({ value: 'copy 1', outcome: 'miss' })
-  })
+  it.each(foreign.map((content) => ({ content })))(
+    'an invalid cached version list is treated as a miss: $content',
+    async ({ content }) => {
+      await cache.set(KEY, content)
+      expect(await get(createLists())).toEqual({ value: 'copy 1', outcome: 'miss' })
+    },
+  )
 })
 
-it('different providers have separate lists', async () => {
+it("each provider's version list is cached separately", async () => {
   const lists = createLists()
   await get(lists)
   expect(await cache.get(KEY)).toEqual({ at: clock.now(), value: listOf('copy 1') })

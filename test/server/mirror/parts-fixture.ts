@@ -40,7 +40,7 @@ export const v1 = assertVersion('1.0.0')
 export const widgetV1: ReleaseId = { address: widget, version: v1 }
 export const everything: View = { id: 'test', allowsOrigin: () => true }
 
-/** The grace is short, and real time; the rest is by the clock of the test. */
+/** The short grace period uses real time. The cache lifetimes use the test's clock. */
 export const freshness: Freshness = {
   freshForMs: 300_000,
   notFoundForMs: 30_000,
@@ -59,7 +59,7 @@ export class StillClock {
   }
 }
 
-/** A log that a test can look into. */
+/** A log whose lines a test can inspect. */
 export function recordingLog(): { log: Log; lines: Record<string, unknown>[] } {
   const lines: Record<string, unknown>[] = []
   const log = createLog({ level: 'debug', format: 'json' }, { write: (line) => void lines.push(JSON.parse(line)) })
@@ -70,7 +70,6 @@ export function newCall(deadlineMs = 8_000): Call {
   return { deadline: createDeadline(deadlineMs), hops: [] }
 }
 
-/** What a test wants otherwise than usual. */
 export interface PartsOptions {
   readonly records?: RecordStore
   readonly blobs?: BlobStore
@@ -79,7 +78,7 @@ export interface PartsOptions {
   readonly signatures?: 'required' | 'whenListed'
   readonly freshness?: Partial<Freshness>
   readonly hasher?: Hasher
-  /** Default: nothing is unsafe, although no archive of a test is a zip. */
+  /** By default, every archive is safe, although the test archives are not zips. */
   readonly findUnsafety?: FindUnsafety
   /** Default: verified. */
   readonly delivery?: Delivery
@@ -112,7 +111,7 @@ export interface TestParts {
   readonly used: string[]
 }
 
-/** No archive of a test is a zip: a hash that tells which file it is of. */
+/** Returns no hashes, because the test archives are not zips. */
 export function fakeHasher(): Hasher {
   return {
     hash: async () => ({ hashes: [], reason: 'not a zip' }),
@@ -136,7 +135,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
   const observed: string[] = []
   const used: string[] = []
   const observer: MirrorObserver = {
-    judged: (verdict) => observed.push(`judged ${verdict}`),
+    judged: (result) => observed.push(`judged ${result}`),
     releaseChanged: () => observed.push('changed'),
     downloading: (change) => observed.push(`downloading ${change}`),
   }
@@ -208,7 +207,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
   }
 }
 
-/** Fails unless `work` fails with an error of ours; gives the error. */
+/** Returns the error with which `work` rejects, and throws if there is none. */
 export async function failureOf(work: Promise<unknown>): Promise<Error & { code?: string; fields?: object }> {
   const outcome = await work.then(
     () => undefined,
@@ -218,7 +217,7 @@ export async function failureOf(work: Promise<unknown>): Promise<Error & { code?
   throw new Error('expected a failure')
 }
 
-/** Lets everything run that is only waiting for its turn. */
+/** Lets all queued work run. */
 export async function settle(): Promise<void> {
-  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve))
+  for (let tick = 0; tick < 20; tick++) await new Promise((resolve) => setImmediate(resolve))
 }

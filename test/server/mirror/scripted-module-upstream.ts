@@ -24,20 +24,20 @@ import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
 import { freshness, recordingLog, StillClock, sourcesOf } from './parts-fixture.ts'
 
-/** An archive somewhere, whose one file says what a test wants. */
+/** A fake upstream for a module with a single file, which the test controls. */
 export class ScriptedModuleUpstream implements ModuleUpstream {
-  /** Text of the module's one file; part of what the archive's digest is made of. */
+  /** The text of the module's file, which affects the archive's digest. */
   text = '# one\n'
   location = 'https://files.example.test/a.tar.gz//sub'
-  /** The commit that the files are of, if they are of a repository. */
+  /** The commit of the files, if they come from a repository. */
   commit: string | undefined
-  /** What the repository says that its ref is now. */
+  /** The commit that the ref currently points to. */
   current: string | undefined
   /** Where the module's one file is. */
   path = 'sub/main.tf'
   /** Whether the ref is a branch. */
   moving = false
-  /** Runs before files are given. */
+  /** Runs before the files are returned. */
   beforeOpen: (signal: AbortSignal) => Promise<void> = async () => undefined
   opened = 0
   atOnce = 0
@@ -90,8 +90,8 @@ export function moduleId(name: string, version = '1.0.0'): ModuleId {
 }
 
 export function outage(): MirrorError {
-  const place = { host: 'files.example.test', upstreamUrl: 'https://files.example.test/a.tar.gz' }
-  return new MirrorError('UPSTREAM_UNREACHABLE', 'no connection', place)
+  const fields = { host: 'files.example.test', upstreamUrl: 'https://files.example.test/a.tar.gz' }
+  return new MirrorError('UPSTREAM_UNREACHABLE', 'no connection', fields)
 }
 
 /** The use case over memory and one scripted upstream. */

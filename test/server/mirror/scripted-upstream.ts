@@ -21,24 +21,23 @@ import type {
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 import type { OriginKey } from '../../fixtures/origin/origin-key.ts'
 
-/** When keys of these tests sign: before the time at which `StillClock` stands, whatever time it really is. */
+/** The time of all signatures. It is before the start time of `ManualClock`, whatever the real time is. */
 const SIGNED_AT = new Date('2026-11-01T00:00:00Z')
-/** When keys are made that sign. */
 export const KEY_MADE_AT = new Date('2026-01-01T00:00:00Z')
 
 export const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64'] as const
 
 /** What a scripted upstream publishes under one version. */
 export interface Publication {
-  /** Default {@link PLATFORMS}. */
+  /** Default `DEFAULT_TEST_PLATFORMS`. */
   readonly platforms?: readonly string[]
   /** Platforms that the version list names; default all of `platforms`. */
   readonly listed?: readonly string[]
   /** Another number gives other bytes. */
   readonly generation?: number
-  /** Signs, and is listed; default nobody. */
+  /** The key that signs the release and is listed in its metadata. By default, the release is unsigned. */
   readonly key?: OriginKey
-  /** False: no SHA256SUMS, the documents state the digests themselves. */
+  /** If false, there is no SHA256SUMS, and only the metadata has the digests. */
   readonly sums?: boolean
   /** The bytes of a platform's archive, instead of some that differ by version, platform and generation. */
   readonly bytes?: (platform: string) => Buffer
@@ -53,21 +52,21 @@ interface Published {
   readonly checksums: ChecksumsClaim | undefined
 }
 
-/** An upstream without a network: it publishes claims as a registry makes them, and does what a test tells it to. */
+/** An in-memory upstream that returns releases like a registry, with hooks for tests. */
 export class ScriptedUpstream implements ProviderUpstream {
-  /** Everything that was asked: `versions`, `release linux_amd64 darwin_arm64`, `archive URL`. */
+  /** All requests so far: `versions`, `release linux_amd64 darwin_arm64`, `archive URL`. */
   readonly asked: string[] = []
-  /** Answers of single platforms that are no documents: an absence or a failure. */
+  /** Platforms whose metadata request returns a 404 or an error. */
   readonly platformFaults = new Map<string, 'absent' | MirrorError>()
-  /** Each runs before the answer; it may throw, wait, or change what is published. */
+  /** Each hook runs before the response. It may throw, wait, or change what is published. */
   beforeVersions: (signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeRelease: (query: ReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeArchive: (url: URL, signal: AbortSignal) => void | Promise<void> = () => undefined
   /** Changes what an archive delivers. */
   pieces: (bytes: Buffer, url: URL) => Iterable<ArchivePiece> = halves
-  /** Changes a claim before it is answered. */
-  claim: (claim: ReleaseClaim, query: ReleaseQuery) => ReleaseClaim = (claim) => claim
-  /** Archives that were opened and neither read to the end nor left. */
+  /** Changes a release before it is returned. */
+  claim: (release: ReleaseClaim, query: ReleaseQuery) => ReleaseClaim = (release) => release
+  /** The number of archive streams that are still open. */
   openArchives = 0
   readonly #published = new Map<string, Published>()
 
@@ -96,9 +95,9 @@ export class ScriptedUpstream implements ProviderUpstream {
     return file.digest
   }
 
-  /** How often something was asked that begins so. */
-  count(what: string): number {
-    return this.asked.filter((each) => each.startsWith(what)).length
+  /** Counts the requests that start with `prefix`. */
+  count(prefix: string): number {
+    return this.asked.filter((each) => each.startsWith(prefix)).length
   }
 
   async details(_address: ProviderAddress, spelling: string): Promise<JsonObject> {
@@ -125,7 +124,7 @@ export class ScriptedUpstream implements ProviderUpstream {
     const published = this.#published.get(query.spelling)
     const names = new Set(query.platforms.map(formatPlatform))
     if (query.extend && published?.checksums !== undefined) for (const name of published.files.keys()) names.add(name)
-    const platforms = [...names].map((name) => this.#platformClaim(name, published))
+    const platforms = [...names].map((name) => this.#describePlatform(name, published))
     return this.claim({ platforms, checksums: published?.checksums ? [published.checksums] : [] }, query)
   }
 
@@ -152,7 +151,7 @@ export class ScriptedUpstream implements ProviderUpstream {
     }
   }
 
-  #platformClaim(name: string, published: Published | undefined): PlatformClaim {
+  #describePlatform(name: string, published: Published | undefined): PlatformClaim {
     const platform = parsePlatform(name)
     const fault = this.platformFaults.get(name)
     if (fault instanceof MirrorError) return { kind: 'failed', platform, error: fault }
@@ -188,7 +187,6 @@ export function sha256(bytes: Uint8Array): Sha256 {
   return assertSha256(createHash('sha256').update(bytes).digest('hex'))
 }
 
-/** The origin is down. */
 export function outage(): MirrorError {
   const upstreamUrl = 'https://registry.example.test/'
   return new MirrorError('UPSTREAM_UNREACHABLE', 'no route', { host: 'registry.example.test', upstreamUrl })
@@ -205,7 +203,7 @@ export function providerNotFound({ hostname, namespace, type }: ProviderAddress)
   return new MirrorError('PROVIDER_NOT_FOUND', `${address}: 404`, { address, upstreamStatus: 404 })
 }
 
-/** Waits for ever, as an origin that hangs; ends when it is given up. */
+/** Simulates an origin that never responds. */
 export function hang(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     const end = (): void => {

@@ -23,7 +23,7 @@ interface Subject {
 
 const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', paused: 'stale', gone: 'VERSION_NOT_FOUND' }
 /** No deadline ends a wait in these tests. */
-const call = () => newCall(600_000)
+const createContext = () => newCall(600_000)
 
 async function providerParts() {
   const parts = createParts()
@@ -36,21 +36,24 @@ const SUBJECTS: Record<string, Subject> = {
     async open(query) {
       const { upstream, providerLists, clock } = await providerParts()
       upstream.beforeVersions = query
-      return { clock, get: async () => (await providerLists.list(widget, call())).outcome }
+      return { clock, get: async () => (await providerLists.list(widget, createContext())).outcome }
     },
   },
   'a release': {
     async open(query) {
       const { upstream, releases, clock } = await providerParts()
       upstream.beforeRelease = query
-      return { clock, get: async () => (await releases.get(widgetV1, call())).outcome }
+      return { clock, get: async () => (await releases.get(widgetV1, createContext())).outcome }
     },
   },
   'the description of a version': {
     async open(query) {
       const { upstream, providers, clock } = await providerParts()
       upstream.details = () => query().then(() => ({}))
-      return { clock, get: async () => (await providers.describeVersion(everything, widgetV1, call())).outcome }
+      return {
+        clock,
+        get: async () => (await providers.describeVersion(everything, widgetV1, createContext())).outcome,
+      }
     },
   },
   'service discovery': {
@@ -65,7 +68,7 @@ const SUBJECTS: Record<string, Subject> = {
       )
       const parts = { hostname, client, overrides: {}, memory: new MemoryMetadataCache(), log: silentLog() }
       const discovery = new Discovery({ ...parts, ...freshness, now: clock.now })
-      const request = { signal: call().deadline.signal, hops: [] }
+      const request = { signal: createContext().deadline.signal, hops: [] }
       return { clock, get: async () => (await discovery.serviceBase('providers.v1', request)).url.pathname }
     },
   },
@@ -75,7 +78,7 @@ const SUBJECTS: Record<string, Subject> = {
       const { upstream, archives, clock } = createModuleParts()
       Object.assign(upstream, { commit: 'a'.repeat(40), moving: true })
       upstream.currentCommit = () => query().then(() => upstream.commit)
-      return { clock, get: async () => (await archives.get(moduleId('net'), call())).outcome }
+      return { clock, get: async () => (await archives.get(moduleId('net'), createContext())).outcome }
     },
   },
   'a git repository': {
@@ -101,7 +104,7 @@ const SUBJECTS: Record<string, Subject> = {
   },
 }
 
-describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
+describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
   const { graceMs = freshness.graceMs, laterGraceMs = 0 } = subject
   const outcomes = { ...OUTCOMES, ...subject.outcomes }
   const query = vi.fn(async (): Promise<void> => undefined)
@@ -124,7 +127,7 @@ describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
     return await Promise.race([outcome, settle().then(() => 'still waiting')])
   }
 
-  test('is served without a query while it is fresh', async () => {
+  test('fresh data is served without an origin request', async () => {
     expect(await get()).toBe(outcomes.fresh)
     expect(query).not.toHaveBeenCalled()
   })
@@ -132,7 +135,7 @@ describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
   test.each([
     ['it has expired', freshness.freshForMs],
     ['the clock was set back', -3_600_000],
-  ])('is refreshed once for all clients after %s', async (_, ms) => {
+  ])('cached data is refreshed once for all clients after %s', async (_, ms) => {
     clock.advance(ms)
     query.mockImplementation(settle)
     const [first] = await Promise.all([get(), get()])
@@ -140,7 +143,7 @@ describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
     expect(query).toHaveBeenCalledOnce()
   })
 
-  test('is served stale after one grace period while the origin is slow, and the refresh continues', async () => {
+  test('stale data is served after one grace period if the origin is slow, and the refresh continues', async () => {
     const response = Promise.withResolvers<void>()
     clock.advance(freshness.freshForMs)
     query.mockReturnValue(response.promise)
@@ -151,7 +154,7 @@ describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
     expect(query).toHaveBeenCalledOnce()
   })
 
-  test('is served stale while the origin is down, which is queried again only after a pause', async () => {
+  test('stale data is served during an outage, and the origin is retried only after a backoff', async () => {
     clock.advance(freshness.freshForMs)
     query.mockRejectedValueOnce(outage())
     expect([await get(), await get()]).toEqual([outcomes.stale, outcomes.paused])
@@ -161,7 +164,7 @@ describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
     expect(query).toHaveBeenCalledTimes(2)
   })
 
-  test(`${outcomes.gone === OUTCOMES.gone ? 'is not found' : 'is still served'} after a 404`, async () => {
+  test(`expired data ${outcomes.gone === OUTCOMES.gone ? 'is no longer served' : 'is still served'} after a 404 from the origin`, async () => {
     clock.advance(freshness.freshForMs)
     query.mockRejectedValue(new MirrorError('VERSION_NOT_FOUND', 'gone', { address: '', version: '' }))
     expect(await get().catch(({ code }) => code)).toBe(outcomes.gone)

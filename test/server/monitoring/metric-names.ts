@@ -9,26 +9,26 @@ export interface DeclaredMetric {
   readonly labels: readonly string[]
 }
 
-/** All metrics of the mirror itself, in the order in which it tells them. */
+/** All of the mirror's own metrics, in the order of its output. */
 export function listMetrics(): DeclaredMetric[] {
   const { registry } = new Metrics({ origins: [], perProvider: true })
   new BucketMetrics(registry)
   return registry.getMetricsAsArray().map(declared)
 }
 
-/** Those that prom-client adds of the process. */
+/** The default metrics of prom-client. */
 export function listProcessMetrics(): DeclaredMetric[] {
   return processMetrics().getMetricsAsArray().map(declared)
 }
 
-/** Names of series in a PromQL expression that are ours or of the process, without the endings of histograms. */
+/** Finds only the mirror's and the process's metrics, and strips histogram suffixes. */
 export function metricNamesIn(expression: string): string[] {
   const outside = expression.replace(/\{[^}]*\}/g, '')
   const names = outside.match(/\b(?:terramirror|process|nodejs)_\w+/g) ?? []
   return names.map((name) => name.replace(/(_seconds)_(?:bucket|sum|count)$/, '$1'))
 }
 
-/** The types of prom-client say a number for the type, and no labels. */
+/** The typings of prom-client declare `type` as a number, and omit the labels. */
 function declared(metric: { name: string; help: string }): DeclaredMetric {
   const { name, help } = metric
   const type = String(Reflect.get(metric, 'type')) as DeclaredMetric['type']

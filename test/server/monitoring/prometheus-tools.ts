@@ -13,10 +13,9 @@ import { makeTempFolder } from '../store/temp-folder.ts'
 /** `deploy/monitoring` of the project. */
 export const MONITORING = fileURLToPath(new URL('../../../deploy/monitoring', import.meta.url))
 
-/** A suite that needs them; skipped, loudly, where they cannot be had. */
+/** A suite that needs `prometheus` and `promtool`. It is skipped with a notice if they are missing. */
 export const describePrometheus: typeof describe.skip = hasPrograms('prometheus', 'promtool') ? describe : describe.skip
 
-/** What promtool says, and whether all is well. */
 export function promtool(args: readonly string[], options: { cwd?: string; input?: string } = {}) {
   const { status, stdout, stderr } = spawnSync(findPrograms('promtool')[0] ?? 'promtool', args, {
     ...options,
@@ -33,27 +32,30 @@ export interface Sample {
 
 /** A running Prometheus on loopback. */
 export interface TestPrometheus extends AsyncDisposable {
-  /** Evaluates an expression now. @throws Error with what Prometheus says, if it cannot be evaluated */
+  /**
+   * Evaluates an expression now.
+   * @throws Error with the message from Prometheus, if it cannot be evaluated
+   */
   query(expression: string): Promise<readonly Sample[]>
-  /** Any other document of its API below `/api/v1/`. */
-  // biome-ignore lint/suspicious/noExplicitAny: documents of another program
+  /** Requests any other path below `/api/v1/`. */
+  // biome-ignore lint/suspicious/noExplicitAny: responses of another program
   get(path: string): Promise<any>
 }
 
-/** Starts Prometheus with our rules and this scrape job, that is asked every second. */
+/** Starts Prometheus with the project's rules and this job, which is scraped every second. */
 export async function startPrometheus(job: Record<string, unknown>): Promise<TestPrometheus> {
   await using stack = new AsyncDisposableStack()
-  const folder = stack.use(await makeTempFolder()).path
+  const directory = stack.use(await makeTempFolder()).path
   const config = {
     global: { scrape_interval: '1s', evaluation_interval: '1s' },
     rule_files: [join(MONITORING, 'terramirror.rules.yaml')],
     scrape_configs: [job],
   }
-  await writeFile(join(folder, 'prometheus.yml'), stringify(config))
+  await writeFile(join(directory, 'prometheus.yml'), stringify(config))
   const port = await freePort()
   const args = [
-    `--config.file=${join(folder, 'prometheus.yml')}`,
-    `--storage.tsdb.path=${join(folder, 'data')}`,
+    `--config.file=${join(directory, 'prometheus.yml')}`,
+    `--storage.tsdb.path=${join(directory, 'data')}`,
     `--web.listen-address=127.0.0.1:${port}`,
   ]
   const child = spawn(findPrograms('prometheus')[0] ?? 'prometheus', args, { stdio: ['ignore', 'ignore', 'pipe'] })
@@ -69,9 +71,9 @@ export async function startPrometheus(job: Record<string, unknown>): Promise<Tes
   }
   const resources = stack.move()
   const get: TestPrometheus['get'] = async (path) => {
-    const answer = await (await fetch(`${base}/api/v1/${path}`)).json()
-    if (answer.status !== 'success') throw new Error(`${path}: ${answer.error}`)
-    return answer.data
+    const response = await (await fetch(`${base}/api/v1/${path}`)).json()
+    if (response.status !== 'success') throw new Error(`${path}: ${response.error}`)
+    return response.data
   }
   return {
     get,

@@ -23,16 +23,16 @@ const expressions: { title: string; expr: string }[] = [
   ...dashboard.annotations.list.map(({ name, expr }: { name: string; expr: string }) => ({ title: name, expr })),
 ]
 
-/** As Grafana fills it in before it asks. */
-function filledIn(expression: string): string {
+/** Substitutes the variables as Grafana does. */
+function substituteVariables(expression: string): string {
   return expression.replaceAll('$instance', '.*').replaceAll('$__rate_interval', '1m').replaceAll('$__range', '1h')
 }
 
-describe('the dashboard', () => {
+describe('the Grafana dashboard', () => {
   const own = listMetrics().map(({ name }) => name)
   const known = new Set([...own, ...listProcessMetrics().map(({ name }) => name)])
 
-  it('has one row for each of six topics', () => {
+  it('the Grafana dashboard has the six expected rows, and unique panel IDs', () => {
     expect(panels.filter(({ type }) => type === 'row').map(({ title }) => title)).toEqual([
       'Health',
       'Client requests',
@@ -44,14 +44,14 @@ describe('the dashboard', () => {
     expect(new Set(dashboard.panels.map(({ id }: { id: number }) => id)).size).toBe(panels.length)
   })
 
-  it.each(expressions)('$title asks for metrics that there are, of the chosen instances: $expr', ({ expr }) => {
+  it.each(expressions)('the $title panel queries only existing metrics, filtered by instance: $expr', ({ expr }) => {
     const names = metricNamesIn(expr)
     expect(names.length).toBeGreaterThan(0)
     for (const name of names) expect(known, name).toContain(name)
     expect(expr.match(/instance=~"\$instance"/g)?.length).toBe(names.length)
   })
 
-  it('shows every metric of the mirror somewhere, but for the mode', () => {
+  it('the Grafana dashboard shows every metric except terramirror_sealed', () => {
     const shown = new Set(expressions.flatMap(({ expr }) => metricNamesIn(expr)))
     expect(own.filter((name) => !shown.has(name))).toEqual(['terramirror_sealed'])
   })
@@ -89,9 +89,9 @@ describePrometheus('a real Prometheus', () => {
     return (await prometheus.query(expression))[0]?.value
   }
 
-  it('reaches the mirror over TLS and is told what happened', async () => {
+  it('Prometheus scrapes the mirror over TLS, and gets the expected values', async () => {
     const archives = 'route="/providers/:hostname/:namespace/:type/:version/:platform/:filename"'
-    // The account of a request is made after its answer; the next scrape has it.
+    // A request is counted after its response, so wait for the next scrape.
     await expect.poll(() => read(`sum(terramirror_requests_total{${archives}})`)).toBe(4)
     expect(await read(`terramirror_requests_total{${archives},outcome="hit",status="200"}`)).toBe(2)
     expect(await read(`sum(terramirror_requests_total{${archives},status=~"5.."})`)).toBe(1)
@@ -103,7 +103,7 @@ describePrometheus('a real Prometheus', () => {
     expect(await read('terramirror_certificate_expiry_timestamp_seconds{certificate="server"} > time()')).toBeDefined()
   })
 
-  it('scrapes a mirror with auth by the job in docs/monitoring.md', async () => {
+  it('the scrape job in docs/monitoring.md works for a mirror that requires authentication', async () => {
     const admin = { tokens: { prometheus: tokenEntry('prometheus', { role: 'metrics' }) } }
     await using guarded = await startMirror({ origin, config: { auth: {}, admin } })
     await writeFile(join(guarded.folder, 'terramirror-token'), `${tokenOf('prometheus')}\n`)
@@ -116,7 +116,7 @@ describePrometheus('a real Prometheus', () => {
     await expect.poll(() => second.query('terramirror_config_last_reload_successful')).toMatchObject([{ value: 1 }])
   })
 
-  it('evaluates every rule without an error', async () => {
+  it('Prometheus evaluates every alert rule without an error', async () => {
     const list = async () => {
       const { groups } = await prometheus.get('rules')
       return groups.flatMap(({ rules }: { rules: { health: string; name: string }[] }) => rules)
@@ -129,13 +129,13 @@ describePrometheus('a real Prometheus', () => {
     expect(rules.filter(({ health }: { health: string }) => health !== 'ok')).toEqual([])
   })
 
-  it('evaluates every expression of the dashboard', async () => {
-    for (const { expr } of expressions) await prometheus.query(filledIn(expr))
+  it('Prometheus can evaluate every query of the Grafana dashboard', async () => {
+    for (const { expr } of expressions) await prometheus.query(substituteVariables(expr))
     const version = panels.find(({ title }) => title === 'Version')?.targets?.[0]?.expr ?? ''
-    expect((await prometheus.query(filledIn(version)))[0]?.metric.version).toMatch(/\d/)
+    expect((await prometheus.query(substituteVariables(version)))[0]?.metric.version).toMatch(/\d/)
   })
 
-  it('finds nothing to complain about in the metrics (promtool check metrics)', async () => {
+  it('the metrics pass promtool check metrics', async () => {
     const { ok, text } = promtool(['check', 'metrics'], { input: await mirror.metrics() })
     expect({ ok, text }).toEqual({ ok: true, text: '' })
   })

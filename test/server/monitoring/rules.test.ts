@@ -19,7 +19,7 @@ const tests = readFileSync(join(MONITORING, 'terramirror.rules.test.yaml'), 'utf
 const page = readFileSync(join(MONITORING, '../../docs/monitoring.md'), 'utf8')
 const known = new Set(listMetrics().map(({ name }) => name))
 
-/** As GitHub makes them. */
+/** The heading anchors that GitHub generates. */
 const anchors = [...page.matchAll(/^#+ (.+)$/gm)].map(([, title = '']) =>
   title
     .toLowerCase()
@@ -27,23 +27,26 @@ const anchors = [...page.matchAll(/^#+ (.+)$/gm)].map(([, title = '']) =>
     .replaceAll(' ', '-'),
 )
 
-describe('every alert', () => {
-  it.each(rules)('$alert has a severity, words, and a paragraph that says what to do', ({ labels, annotations }) => {
-    expect(['critical', 'warning']).toContain(labels.severity)
-    expect(annotations.summary).toMatch(/^[A-Z]/)
-    expect(annotations.description).toMatch(/\.$/)
-    const [file, anchor] = annotations.runbook.split('#')
-    expect(file).toBe('docs/monitoring.md')
-    expect(anchors).toContain(anchor)
-  })
+describe('alert rules', () => {
+  it.each(rules)(
+    'the $alert alert has a severity, a summary, a description and a valid runbook link',
+    ({ labels, annotations }) => {
+      expect(['critical', 'warning']).toContain(labels.severity)
+      expect(annotations.summary).toMatch(/^[A-Z]/)
+      expect(annotations.description).toMatch(/\.$/)
+      const [file, anchor] = annotations.runbook.split('#')
+      expect(file).toBe('docs/monitoring.md')
+      expect(anchors).toContain(anchor)
+    },
+  )
 
-  it.each(rules)('$alert asks for metrics that there are', ({ alert, expr }) => {
+  it.each(rules)('the $alert alert queries only existing metrics', ({ alert, expr }) => {
     const names = metricNamesIn(expr)
     expect(names.length > 0 || alert === 'TerramirrorDown').toBe(true)
     for (const name of names) expect(known, name).toContain(name)
   })
 
-  it.each(rules)('$alert has a test', ({ alert }) => {
+  it.each(rules)('the $alert alert has a promtool test', ({ alert }) => {
     expect(tests).toMatch(new RegExp(`alertname(: |=")${alert}\\b`))
   })
 })
@@ -51,12 +54,12 @@ describe('every alert', () => {
 describePrometheus('promtool', () => {
   const cwd = MONITORING
 
-  it('accepts the rules and the scrape configuration', () => {
+  it('promtool accepts the alert rules and the scrape configuration', () => {
     expect(promtool(['check', 'rules', 'terramirror.rules.yaml'], { cwd })).toMatchObject({ ok: true })
     expect(promtool(['check', 'config', '--syntax-only', 'prometheus.yaml'], { cwd })).toMatchObject({ ok: true })
   })
 
-  it('sees every alert fire when there is trouble, and none without', () => {
+  it('the alert rules pass their promtool unit tests', () => {
     const { ok, text } = promtool(['test', 'rules', 'terramirror.rules.test.yaml'], { cwd })
     expect(ok, text).toBe(true)
   }, 120_000)

@@ -7,35 +7,35 @@ function allows(patterns: string[], host: string): boolean {
   return findOriginKey(patterns, parseHostname(host)) !== undefined
 }
 
-describe('an origin is allowed', () => {
+describe('the list of allowed origins', () => {
   it.each([
-    ['the host itself', 'registry.acme.example', 'registry.acme.example', true],
-    ['in any letter case, as it is one host', 'registry.acme.example', 'Registry.ACME.example', true],
-    ['with the default port, as it is one host', 'registry.acme.example', 'registry.acme.example:443', true],
-    ['on another port it is another host', 'registry.acme.example', 'registry.acme.example:8443', false],
-    ['a port that is named', 'registry.acme.example:8443', 'registry.acme.example:8443', true],
-    ['a host below it is another one', 'acme.example', 'registry.acme.example', false],
-    ['a host that only ends like it is another one', 'acme.example', 'evil-acme.example', false],
-    ['below a pattern', '*.acme.example', 'registry.acme.example', true],
-    ['far below a pattern', '*.acme.example', 'a.b.acme.example', true],
-    ['the domain of the pattern itself is not below it', '*.acme.example', 'acme.example', false],
-    ['nor is a host that only ends like it', '*.acme.example', 'evilacme.example', false],
-    ['nor one that only begins like it', '*.acme.example', 'registry.acme.example.evil.example', false],
-    ['a pattern is for the default port', '*.acme.example', 'registry.acme.example:8443', false],
-  ])('%s', (_, pattern, host, expected) => {
+    ['matches the same host', 'registry.acme.example', 'registry.acme.example', true],
+    ['matches in any letter case', 'registry.acme.example', 'Registry.ACME.example', true],
+    ['matches with an explicit port 443', 'registry.acme.example', 'registry.acme.example:443', true],
+    ['does not match on another port', 'registry.acme.example', 'registry.acme.example:8443', false],
+    ['with a port matches that port', 'registry.acme.example:8443', 'registry.acme.example:8443', true],
+    ['does not match its subdomains', 'acme.example', 'registry.acme.example', false],
+    ['does not match a host with the same suffix', 'acme.example', 'evil-acme.example', false],
+    ['with a wildcard matches a subdomain', '*.acme.example', 'registry.acme.example', true],
+    ['with a wildcard matches a nested subdomain', '*.acme.example', 'a.b.acme.example', true],
+    ['with a wildcard does not match the bare domain', '*.acme.example', 'acme.example', false],
+    ['with a wildcard does not match a partial label', '*.acme.example', 'evilacme.example', false],
+    ['with a wildcard does not match as a prefix', '*.acme.example', 'registry.acme.example.evil.example', false],
+    ['with a wildcard matches only the default port', '*.acme.example', 'registry.acme.example:8443', false],
+  ])('an allowed origin %s', (_, pattern, host, expected) => {
     expect(allows(['other.example', pattern], host)).toBe(expected)
   })
 
-  it('no host at all by an empty list', () => {
+  it('an empty list of origins allows no host', () => {
     expect(allows([], 'registry.terraform.io')).toBe(false)
   })
 
-  it('by no word that every object knows', () => {
+  it('hosts named like Object.prototype properties are not allowed by accident', () => {
     for (const word of ['constructor', 'tostring', 'valueof']) expect(allows(['acme.example'], word)).toBe(false)
   })
 })
 
-it('however many patterns there are, a host is allowed if and only if one of them is for it', () => {
+it('a host is an allowed origin if and only if at least one pattern matches it', () => {
   const label = fc.constantFrom('a', 'b', 'acme')
   const name = fc.array(label, { minLength: 1, maxLength: 4 }).map((labels) => `${labels.join('.')}.example`)
   const pattern = fc.tuple(fc.constantFrom('', '*.'), name).map((parts) => parts.join(''))

@@ -7,18 +7,21 @@ const DAY = 86_400_000
 const AWS = 'registry.terraform.io/hashicorp/aws'
 
 test.each([
-  ['no entry', {}, 3],
-  ['a pattern for another item', { 'acme/*': '0s', '*/*/*/*': '0s' }, 3],
-  ['a longer age', { 'hashicorp/*': '7d' }, 7],
-  ['the narrower pattern', { 'hashicorp/aws': '1d', '*/hashicorp/*': '7d' }, 1],
-  ['the longer of two equally narrow ones', { 'hashicorp/*': '1d', '*/hashicorp/aws': '2d' }, 2],
-  ['its version', { 'hashicorp/aws': '7d', '*/hashicorp/* v5.90.1': '0s' }, 0],
-  ['another version', { 'hashicorp/aws 5.90.0': '0s' }, 3],
-])('the minimum age with %s', (_, minimumAgeFor, days) => {
+  ['falls back to minimumAge if it is empty', {}, 3],
+  ['ignores patterns for other items', { 'acme/*': '0s', '*/*/*/*': '0s' }, 3],
+  ['can require a longer age than minimumAge', { 'hashicorp/*': '7d' }, 7],
+  ['prefers the more specific pattern', { 'hashicorp/aws': '1d', '*/hashicorp/*': '7d' }, 1],
+  ['prefers the longer age on a tie', { 'hashicorp/*': '1d', '*/hashicorp/aws': '2d' }, 2],
+  ['prefers a rule for the exact version', { 'hashicorp/aws': '7d', '*/hashicorp/* v5.90.1': '0s' }, 0],
+  ['ignores a rule for another version', { 'hashicorp/aws 5.90.0': '0s' }, 3],
+])('minimumAgeFor %s', (_, minimumAgeFor, days) => {
   const policy = { name: 'policy', ...policyRules().parse({ minimumAge: '3d', minimumAgeFor }) }
   expect(minimumAgeOf(policy, AWS, assertVersion('5.90.1'))).toBe(days * DAY)
 })
 
-test.each(['hashicorp/aws >= 5.90.1', 'hashicorp/aws 5.90', 'aws 5.90.1'])('the key "%s" is rejected', (key) => {
-  expect(() => policyRules().parse({ minimumAgeFor: { [key]: '0s' } })).toThrow('optionally with one version')
-})
+test.each(['hashicorp/aws >= 5.90.1', 'hashicorp/aws 5.90', 'aws 5.90.1'])(
+  'the invalid minimumAgeFor key "%s" is rejected',
+  (key) => {
+    expect(() => policyRules().parse({ minimumAgeFor: { [key]: '0s' } })).toThrow('optionally with one version')
+  },
+)

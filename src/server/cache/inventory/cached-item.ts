@@ -21,7 +21,6 @@ export function blobsOf({ digest, earlier = [] }: CachedItem): Set<Sha256> {
   return new Set([digest, ...earlier])
 }
 
-/** True if both are equal. */
 export function isSameItem(a: CachedItem, b: CachedItem): boolean {
   return (
     a.name === b.name &&

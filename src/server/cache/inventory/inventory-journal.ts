@@ -15,8 +15,8 @@ export interface InventoryJournalParts {
 }
 
 /**
- * Saves a copy of the inventory for the next process: a snapshot, and the changes since. It is only a copy, so a failed write
- * is logged and nothing else.
+ * Saves a copy of the inventory for the next process: a snapshot, followed by the later changes. Because it is only a
+ * copy, write errors are just logged.
  */
 export class InventoryJournal {
   /** Lines since the last snapshot. After `read`, the caller subtracts the lines of the snapshot itself. */
@@ -29,15 +29,18 @@ export class InventoryJournal {
     this.#parts = parts
   }
 
-  /** Everything saved, in order; nothing if it does not begin with a snapshot. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Yields the saved entries in order, or none if the journal does not start with a snapshot.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async *read(): AsyncIterable<InventoryFact> {
     let isFirst = true
-    for await (const entry of this.#parts.journal?.read() ?? []) {
-      const fact = parseInventoryLine(entry)
-      if (isFirst && fact?.kind !== 'start') return
+    for await (const line of this.#parts.journal?.read() ?? []) {
+      const entry = parseInventoryLine(line)
+      if (isFirst && entry?.kind !== 'start') return
       isFirst = false
       this.changes += 1
-      if (fact !== undefined) yield fact
+      if (entry !== undefined) yield entry
     }
   }
 

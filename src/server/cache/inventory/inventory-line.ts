@@ -3,15 +3,15 @@ import { findKind } from '../../../terraform/protocol/item-address.ts'
 import { sha256 } from '../stored-record.ts'
 import type { CachedItem } from './cached-item.ts'
 
-/*
- * The lines of the journal of the inventory, one JSON object each. A snapshot begins with the number of its format, and the
- * changes since follow it. If a name occurs again, the last line counts.
+/**
+ * The inventory journal has one JSON object per line. A snapshot starts with this format number, and later changes
+ * follow the snapshot. If a name occurs again, the last line wins.
  */
 
 const FORMAT = 1
 const DIGESTS_PER_LINE = 50
 
-const itemLine = z.object({
+const itemLineSchema = z.object({
   item: z.string(),
   digest: sha256,
   size: z.number(),
@@ -20,25 +20,25 @@ const itemLine = z.object({
 })
 
 /**
- * One line: a snapshot begins, this item is cached, this one is not cached any more, this record is about to change, these
- * blobs are evidence.
+ * One journal line: the start of a snapshot, a cached item, a removed item, a record that is about to change, or the
+ * digests of verification files.
  */
 export type InventoryLine =
   | { readonly format: number }
-  | z.input<typeof itemLine>
+  | z.input<typeof itemLineSchema>
   | { readonly gone: string }
   | { readonly changing: string }
   | { readonly evidence: readonly string[] }
 
-/** A line that was read. */
+/** A parsed journal line. */
 export type InventoryFact =
   | { readonly kind: 'start' }
   | { readonly kind: 'cached'; readonly item: CachedItem }
   | { readonly kind: 'gone' | 'changing'; readonly name: string }
   | { readonly kind: 'evidence'; readonly digests: z.output<typeof sha256>[] }
 
-const line = z.union([
-  itemLine.transform(({ item, ...rest }): InventoryFact | undefined => {
+const lineSchema = z.union([
+  itemLineSchema.transform(({ item, ...rest }): InventoryFact | undefined => {
     const kind = findKind(item)
     return kind && { kind: 'cached', item: { name: item, kind, ...rest } }
   }),
@@ -52,7 +52,7 @@ const line = z.union([
 
 /** Reads a line; undefined if it has another format. */
 export function parseInventoryLine(entry: unknown): InventoryFact | undefined {
-  return line.safeParse(entry).data
+  return lineSchema.safeParse(entry).data
 }
 
 /** The line for a cached item, or for a name that is not cached any more. */
@@ -65,12 +65,12 @@ export function lineOf(name: string, item: CachedItem | undefined): InventoryLin
 /** A complete snapshot. `changing` are the names whose records are being written right now. */
 export function* snapshotLines(
   items: readonly CachedItem[],
-  facts: { readonly evidence: readonly string[]; readonly changing: readonly string[] },
+  state: { readonly evidence: readonly string[]; readonly changing: readonly string[] },
 ): Iterable<InventoryLine> {
   yield { format: FORMAT }
   for (const item of items) yield lineOf(item.name, item)
-  for (let index = 0; index < facts.evidence.length; index += DIGESTS_PER_LINE) {
-    yield { evidence: facts.evidence.slice(index, index + DIGESTS_PER_LINE) }
+  for (let index = 0; index < state.evidence.length; index += DIGESTS_PER_LINE) {
+    yield { evidence: state.evidence.slice(index, index + DIGESTS_PER_LINE) }
   }
-  for (const name of facts.changing) yield { changing: name }
+  for (const name of state.changing) yield { changing: name }
 }

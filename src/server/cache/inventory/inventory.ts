@@ -12,7 +12,7 @@ import { ItemIndex, type ItemQuery } from './item-index.ts'
 import type { ItemRecords } from './item-records.ts'
 import { Pace } from './pace.ts'
 
-/** If more changes than this follow the snapshot, the start writes a new one. */
+/** At startup, a new snapshot is written if more changes than this follow the last one. */
 const MIN_CHANGES_AT_START = 1_000
 const RETRY_MS = 30_000
 
@@ -25,20 +25,20 @@ export interface InventoryParts {
 }
 
 /**
- * Everything that is cached, in memory, for code that looks at many items: lists, counts, eviction. To look at one item, read
- * its record (`CachedProviders`, `CachedModules`). The inventory is a copy, and the records are right if both differ: it
- * is loaded from the journal, which survives a crash at any moment, and then compared with all records in the background.
+ * An in-memory index of all cached items, for listing, counting and eviction. For a single item, read its record
+ * instead (`ProviderStore`, `ModuleStore`), because the records are the source of truth. The inventory is loaded from a
+ * crash-safe journal, and then reconciled with all records in the background.
  */
 export class Inventory {
   readonly #index = new ItemIndex()
-  #evidence = new Set<Sha256>()
+  #verificationFiles = new Set<Sha256>()
   readonly #parts: InventoryParts
   readonly #journal: InventoryJournal
-  /** Names whose records are being written, and by how many changes at once. */
+  /** The number of running writes for each name whose record is being written. */
   readonly #changing = new Map<string, number>()
-  /** While everything is loaded or compared: names that changed meanwhile, for which the inventory is right. */
+  /** While loading or reconciling: the names that have changed meanwhile. Their entries are already up to date. */
   #changed: Set<string> | undefined = new Set()
-  #newEvidence: Set<Sha256> | undefined = new Set()
+  #newVerificationFiles: Set<Sha256> | undefined = new Set()
   readonly #complete = Promise.withResolvers<void>()
   readonly #reconciled = Promise.withResolvers<void>()
   #isComplete = false
@@ -48,10 +48,10 @@ export class Inventory {
 
   constructor(parts: InventoryParts) {
     this.#parts = parts
-    const facts = (): Parameters<typeof snapshotLines>[1] => {
-      return { evidence: [...this.#evidence], changing: [...this.#changing.keys()] }
+    const getState = (): Parameters<typeof snapshotLines>[1] => {
+      return { evidence: [...this.#verificationFiles], changing: [...this.#changing.keys()] }
     }
-    this.#journal = new InventoryJournal({ ...parts, snapshot: () => snapshotLines(this.all(), facts()) })
+    this.#journal = new InventoryJournal({ ...parts, snapshot: () => snapshotLines(this.all(), getState()) })
   }
 
   /** True as soon as everything that was cached at the start is in the inventory. */
@@ -64,17 +64,18 @@ export class Inventory {
     return untilAborted(this.#complete.promise, signal)
   }
 
-  /** Resolves when the inventory has been compared with all records. @throws the reason of `signal`, if that comes first */
+  /**
+   * Resolves when the inventory has been compared with all records.
+   * @throws the reason of `signal`, if it aborts first
+   */
   whenReconciled(signal?: AbortSignal): Promise<void> {
     return untilAborted(this.#reconciled.promise, signal)
   }
 
-  /** The cached item with this name, if there is one. */
   get(name: string): CachedItem | undefined {
     return this.#index.get(name)
   }
 
-  /** True if an item with this name is cached. */
   has(name: string): boolean {
     return this.get(name) !== undefined
   }
@@ -84,9 +85,12 @@ export class Inventory {
     return this.#index.ownersOf(digest)
   }
 
-  /** True if an item needs the blob, or a release as evidence. May still be true for evidence that was just deleted. */
+  /**
+   * True if the blob belongs to an item or is a release's verification file. May still be true for a verification file
+   * that was just deleted.
+   */
   needs(digest: Sha256): boolean {
-    return this.#evidence.has(digest) || this.ownersOf(digest).length > 0
+    return this.#verificationFiles.has(digest) || this.ownersOf(digest).length > 0
   }
 
   /** All items as of now: packages first, then modules, each sorted by name. */
@@ -110,8 +114,9 @@ export class Inventory {
   }
 
   /**
-   * Runs `write`, which changes the record of an item and returns the new item, or undefined if it was deleted. Changes of
-   * one name must not overlap. @throws what `write` throws
+   * Runs `write`, which changes an item's record and returns the new item, or undefined if it was deleted. Changes to
+   * the same name must not overlap.
+   * @throws any error from `write`
    */
   async change(name: string, write: () => Promise<CachedItem | undefined>): Promise<void> {
     this.#changing.set(name, (this.#changing.get(name) ?? 0) + 1)
@@ -130,13 +135,13 @@ export class Inventory {
     }
   }
 
-  /** Adds blobs that a recorded release needs as evidence. */
+  /** Registers the checksums, signatures and keys of a recorded release. */
   addEvidence(digests: Iterable<Sha256>): void {
     const added: Sha256[] = []
     for (const digest of digests) {
-      this.#newEvidence?.add(digest)
-      if (this.#evidence.has(digest)) continue
-      this.#evidence.add(digest)
+      this.#newVerificationFiles?.add(digest)
+      if (this.#verificationFiles.has(digest)) continue
+      this.#verificationFiles.add(digest)
       added.push(digest)
     }
     if (added.length > 0) void this.#journal.append({ evidence: added })
@@ -150,8 +155,8 @@ export class Inventory {
   }
 
   /**
-   * Compares everything with the records, corrects the inventory, and saves it for the next start. Joins a comparison that is
-   * already running. Leaves time for other work once the inventory is complete.
+   * Corrects the inventory from the records, and saves it for the next start. Concurrent calls share one run. Once the
+   * inventory is complete, the run is throttled.
    * @throws MirrorError `STORAGE_FAILED`; the reason of `signal`
    */
   reconcile(signal: AbortSignal): Promise<void> {
@@ -189,12 +194,12 @@ export class Inventory {
 
   async #reconcile(signal: AbortSignal): Promise<void> {
     this.#changed ??= new Set(this.#changing.keys())
-    this.#newEvidence ??= new Set()
-    const [changed, newEvidence] = [this.#changed, this.#newEvidence]
+    this.#newVerificationFiles ??= new Set()
+    const [changed, newEvidence] = [this.#changed, this.#newVerificationFiles]
     const evidence = new Set<Sha256>()
     const seen = new Set<CachedItem>()
     let differences = 0
-    const pace = new Pace(signal)
+    const throttle = new Pace(signal)
     for (const records of this.#records) {
       for await (const part of records.recorded()) {
         for (const digest of part.evidence) evidence.add(digest)
@@ -207,14 +212,14 @@ export class Inventory {
           seen.add(same ? known : item)
         }
         signal.throwIfAborted()
-        if (this.#isComplete) await pace.rest()
+        if (this.#isComplete) await throttle.rest()
       }
     }
     differences += await this.#dropUnseen(seen, changed)
     for (const digest of newEvidence) evidence.add(digest)
-    this.#evidence = evidence
+    this.#verificationFiles = evidence
     this.#changed = undefined
-    this.#newEvidence = undefined
+    this.#newVerificationFiles = undefined
     if (this.#isComplete && differences > 0) {
       this.#parts.log.info({ differences }, 'the inventory differed from the records and was corrected')
     }
@@ -231,28 +236,28 @@ export class Inventory {
 
   /** True if the journal had a complete snapshot. */
   async #load(changed: ReadonlySet<string>): Promise<boolean> {
-    let isWhole = false
+    let hasSnapshot = false
     const unsettled = new Set<string>()
-    for await (const fact of this.#journal.read()) {
-      if (fact.kind === 'start') isWhole = true
-      else if (fact.kind === 'evidence') for (const digest of fact.digests) this.#evidence.add(digest)
-      else this.#apply(fact, { changed, unsettled })
+    for await (const entry of this.#journal.read()) {
+      if (entry.kind === 'start') hasSnapshot = true
+      else if (entry.kind === 'evidence') for (const digest of entry.digests) this.#verificationFiles.add(digest)
+      else this.#apply(entry, { changed, unsettled })
     }
-    // The last process ended while the records of these were being written.
+    // The last process exited while it was writing these records.
     for (const name of unsettled) if (!changed.has(name)) await this.#reread(name)
     this.#journal.changes -= Math.min(this.#journal.changes, this.all().length)
-    return isWhole
+    return hasSnapshot
   }
 
   #apply(
-    fact: InventoryFact & { kind: 'cached' | 'gone' | 'changing' },
+    entry: InventoryFact & { kind: 'cached' | 'gone' | 'changing' },
     { changed, unsettled }: { changed: ReadonlySet<string>; unsettled: Set<string> },
   ): void {
-    const name = fact.kind === 'cached' ? fact.item.name : fact.name
+    const name = entry.kind === 'cached' ? entry.item.name : entry.name
     if (changed.has(name)) return
-    if (fact.kind === 'cached') this.#index.set(fact.item)
-    if (fact.kind === 'gone') this.#index.delete(name)
-    if (fact.kind === 'changing') unsettled.add(name)
+    if (entry.kind === 'cached') this.#index.set(entry.item)
+    if (entry.kind === 'gone') this.#index.delete(name)
+    if (entry.kind === 'changing') unsettled.add(name)
     else unsettled.delete(name)
   }
 

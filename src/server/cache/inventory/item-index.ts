@@ -3,7 +3,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { ListPage } from '../list-page.ts'
 import { blobsOf, type CachedItem } from './cached-item.ts'
 
-/** Selects items. The parts of the address must be equal; `q` may be anywhere in the name, in any case. */
+/** Selects items. Address parts must match exactly. `q` matches anywhere in the name, ignoring case. */
 export interface ItemQuery {
   readonly kind: ItemKind
   readonly origin?: string | undefined
@@ -21,8 +21,8 @@ export interface ItemQuery {
 }
 
 /**
- * Cached items by name and by blob. Names are sorted by their UTF-16 code units, so that a page begins where the last one
- * ended, even if items were added or removed in between.
+ * Indexes cached items by name and by blob. Names are sorted by UTF-16 code units, so a page starts where the previous
+ * one ended, even if items were added or removed in between.
  */
 export class ItemIndex {
   /** Sorted by name, for binary search: a map would need more memory than the items themselves. */
@@ -32,7 +32,7 @@ export class ItemIndex {
 
   get(name: string): CachedItem | undefined {
     for (const kind of ITEM_KINDS) {
-      const item = this.#sorted[kind][firstFrom(this.#sorted[kind], name)]
+      const item = this.#sorted[kind][lowerBound(this.#sorted[kind], name)]
       if (item?.name === name) return item
     }
     return undefined
@@ -41,7 +41,7 @@ export class ItemIndex {
   /** Adds an item, or replaces the one with the same name. */
   set(item: CachedItem): void {
     const items = this.#sorted[item.kind]
-    const index = firstFrom(items, item.name)
+    const index = lowerBound(items, item.name)
     const before = items[index]
     if (before?.name === item.name) {
       this.#drop(before)
@@ -58,7 +58,7 @@ export class ItemIndex {
     const item = this.get(name)
     if (item === undefined) return false
     const items = this.#sorted[item.kind]
-    items.splice(firstFrom(items, name), 1)
+    items.splice(lowerBound(items, name), 1)
     this.#drop(item)
     return true
   }
@@ -73,7 +73,7 @@ export class ItemIndex {
   count(kind: ItemKind, origin?: string): number {
     const items = this.#sorted[kind]
     if (origin === undefined) return items.length
-    return firstFrom(items, `${origin}0`) - firstFrom(items, `${origin}/`)
+    return lowerBound(items, `${origin}0`) - lowerBound(items, `${origin}/`)
   }
 
   /** The size of all items of a kind; a blob that two items share counts twice. */
@@ -90,9 +90,9 @@ export class ItemIndex {
   page(query: ItemQuery): ListPage<CachedItem> {
     const { kind, after, limit } = query
     const all = this.#sorted[kind]
-    const { prefix, matches } = compile(query)
+    const { prefix, matches } = compileQuery(query)
     const items: CachedItem[] = []
-    const start = Math.max(firstFrom(all, prefix), after === undefined ? 0 : firstFrom(all, `${after}\0`))
+    const start = Math.max(lowerBound(all, prefix), after === undefined ? 0 : lowerBound(all, `${after}\0`))
     for (let index = start; index < all.length; index += 1) {
       const item = all[index]
       if (!item?.name.startsWith(prefix)) break
@@ -121,7 +121,7 @@ export class ItemIndex {
 
 /** The items that match a query, in their order and without its limit. */
 export function selectItems<T extends Pick<CachedItem, 'name' | 'kind'>>(items: readonly T[], query: ItemQuery): T[] {
-  const { prefix, matches } = compile(query)
+  const { prefix, matches } = compileQuery(query)
   const { after = '' } = query
   return items.filter(
     ({ name, kind }) => kind === query.kind && name > after && name.startsWith(prefix) && matches(name),
@@ -129,7 +129,7 @@ export function selectItems<T extends Pick<CachedItem, 'name' | 'kind'>>(items: 
 }
 
 /** The index of the first item whose name is not less than `name`. */
-function firstFrom(items: readonly CachedItem[], name: string): number {
+function lowerBound(items: readonly CachedItem[], name: string): number {
   let low = 0
   let high = items.length
   while (low < high) {
@@ -141,7 +141,7 @@ function firstFrom(items: readonly CachedItem[], name: string): number {
 }
 
 /** The leading parts become a prefix, which binary search finds. The others are compared with each name. */
-function compile(query: ItemQuery): {
+function compileQuery(query: ItemQuery): {
   prefix: string
   matches: (name: string) => boolean
 } {
@@ -155,21 +155,20 @@ function compile(query: ItemQuery): {
           .slice(0, gap)
           .map((part) => `${part}/`)
           .join('')
-  const parts = wanted.map((part) => (part === undefined ? '[^/]*' : literal(part)))
+  const parts = wanted.map((part) => (part === undefined ? '[^/]*' : escapeRegExp(part)))
   const end = [
-    version === undefined ? '[^ ]*' : literal(version),
-    platform === undefined ? '( |$)' : ` ${literal(platform)}$`,
+    version === undefined ? '[^ ]*' : escapeRegExp(version),
+    platform === undefined ? '( |$)' : ` ${escapeRegExp(platform)}$`,
   ]
   const isNarrowed = [...wanted.slice(gap === -1 ? wanted.length : gap), version, platform].some(
     (part) => part !== undefined,
   )
   const shape = isNarrowed ? new RegExp(`^${parts.join('/')} ${end.join('')}`) : undefined
-  const search = q === undefined ? undefined : new RegExp(literal(q), 'iu')
+  const search = q === undefined ? undefined : new RegExp(escapeRegExp(q), 'iu')
   return { prefix, matches: (text) => (shape?.test(text) ?? true) && (search?.test(text) ?? true) }
 }
 
-/** A pattern that matches exactly this text. */
-function literal(text: string): string {
+function escapeRegExp(text: string): string {
   return text.replaceAll(/[\\^$.*+?()[\]{}|/]/g, '\\$&')
 }
 

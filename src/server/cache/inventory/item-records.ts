@@ -4,14 +4,13 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { RecordKey } from '../../store/record-store.ts'
 import type { CachedItem } from './cached-item.ts'
 
-/** What is recorded of one provider or module version. */
+/** The recorded contents of one provider or module version. */
 export interface Recorded {
   readonly items: readonly CachedItem[]
   /** Blobs that a release needs apart from its archives. */
   readonly evidence: Iterable<Sha256>
 }
 
-/** What a file is needed for. */
 export type FileUse =
   | { readonly kind: 'item'; readonly item: CachedItem; readonly id: ItemVersion }
   /** SHA256SUMS, signatures and keys of a release. */
@@ -21,19 +20,19 @@ export type FileUse =
 export interface CachedFile {
   readonly digest: Sha256
   readonly use: FileUse
-  /** False for outdated files: they are kept if they are there, and not missed if they are not. */
+  /** False for outdated files, which are kept if present but not reported if missing. */
   readonly isRequired: boolean
 }
 
 /** All files of one version of a provider or module. */
 export interface FileGroup {
-  /** As `registry.terraform.io/hashicorp/aws 5.100.0`. */
+  /** For example, `registry.terraform.io/hashicorp/aws 5.100.0`. */
   readonly name: string
   /** The files that are recorded when this is called. @throws MirrorError `STORAGE_FAILED` */
   files(): Promise<CachedFile[]>
 }
 
-/** A version that no one else may write until this is disposed of. `ItemRemoval` takes care of pins and blobs. */
+/** Exclusive write access to a version, until it is disposed of. `ItemRemover` handles pins and blobs. */
 export interface LockedItems extends Disposable {
   readonly items: readonly CachedItem[]
   /** Deletes the record of an item, if there is one. If the item is fetched again, it must be the same. */
@@ -43,8 +42,8 @@ export interface LockedItems extends Disposable {
 }
 
 /**
- * The records of one kind of item: everything that the inventory, eviction, purging and verification need to know of it.
- * The records are the truth; the inventory is a copy of them.
+ * The records of one kind of item, as used by the inventory, eviction, purging and verification. The records are the
+ * source of truth, and the inventory is a copy.
  */
 export interface ItemRecords {
   readonly kind: ItemKind
@@ -52,9 +51,15 @@ export interface ItemRecords {
   recorded(): AsyncIterable<Recorded>
   /** One item as it is recorded now. @throws MirrorError `STORAGE_FAILED` */
   readItem(name: string): Promise<CachedItem | undefined>
-  /** Waits until no one else may write a version of this kind. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Waits for exclusive write access to a version.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   lock(id: ItemVersion): Promise<LockedItems>
-  /** Every blob that a record refers to, for items whose name begins with `prefix`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Every blob that a record refers to, for items whose name starts with `prefix`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   files(prefix: string): AsyncIterable<FileGroup>
 }
 

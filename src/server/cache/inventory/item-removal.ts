@@ -50,7 +50,7 @@ export class ItemRemoval {
     return isSameItem(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
   }
 
-  /** Removes the items of a version, or one platform. Unless one stays, `forget` allows the version to change. */
+  /** Removes the items of a version, or one platform. If no item remains, `forget` allows the version to change. */
   async removeVersion(id: ItemVersion, reason: RemovalReason, { forget }: { forget: boolean }) {
     using version = await this.#lock(id)
     const result = { removed: [] as string[], pinned: [] as string[], bytes: 0 }

@@ -13,7 +13,10 @@ export class Pace {
     this.#signal = signal
   }
 
-  /** Pauses if it is time to. Call it often. @throws the reason of the signal */
+  /**
+   * Call this often.
+   * @throws the reason of the signal
+   */
   async rest(): Promise<void> {
     if (performance.now() - this.#since < WORK_MS) return
     await delay(PAUSE_MS, undefined, { signal: this.#signal, ref: false })

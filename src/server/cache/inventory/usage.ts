@@ -7,19 +7,21 @@ const ENTRIES_PER_LINE = 200
 /** The journal is rewritten when it has this many entries more than needed. */
 const SPARE_ENTRIES = 10_000
 
-const usedLine = z.object({ used: z.array(z.tuple([z.string(), z.number(), z.number()])) })
-const forgottenLine = z.object({ forgotten: z.array(z.string()) })
+const usedLineSchema = z.object({ used: z.array(z.tuple([z.string(), z.number(), z.number()])) })
+const forgottenLineSchema = z.object({ forgotten: z.array(z.string()) })
 
-/** How one item was used. */
 export interface Use {
   /** Milliseconds since 1970; undefined if it was never used. */
   readonly lastUsedAt: number | undefined
   readonly hits: number
 }
 
-/** Is told which items are served. */
+/** Is notified of each item that is served. */
 export interface UseObserver {
-  /** An item was served `hits` times, by default once. With 0, a client was told its location and will fetch it soon. Very cheap. */
+  /**
+   * Records that an item was served `hits` times (default 1). 0 means that a client received the item's URL and will
+   * download it soon. Very cheap.
+   */
   touch(name: string, hits?: number): void
 }
 
@@ -37,11 +39,11 @@ interface Entry {
   hits: number
 }
 
-const NEVER: Use = { lastUsedAt: undefined, hits: 0 }
+const NEVER_USED: Use = { lastUsedAt: undefined, hits: 0 }
 
 /**
- * When each item was last used, and how often. This is in memory and saved in batches, so a crash loses the last seconds. A
- * failed write is logged once and tried again.
+ * Tracks when each item was last used, and how often. The data is in memory and saved in batches, so a crash loses the
+ * last few seconds. A failed write is logged once and retried.
  */
 export class Usage implements UseObserver {
   /** Called with each item that is not cached any more, before its use is forgotten. */
@@ -94,13 +96,13 @@ export class Usage implements UseObserver {
     }
     this.#loaded = true
     this.#loading.resolve()
-    this.#notice(this.#parts.now())
-    if (this.#changed.size + this.#forgotten.size > 0) this.#schedule()
+    this.#clampFutureTimes(this.#parts.now())
+    if (this.#changed.size + this.#forgotten.size > 0) this.#scheduleFlush()
   }
 
   touch(name: string, hits = 1): void {
     const now = this.#parts.now()
-    this.#notice(now)
+    this.#clampFutureTimes(now)
     const entry = this.#entries.get(name)
     if (entry === undefined) {
       this.#entries.set(name, { lastUsedAt: now, hits })
@@ -111,12 +113,12 @@ export class Usage implements UseObserver {
     for (const listener of this.useListeners) listener(name, hits)
     this.#latest = now
     this.#changed.add(name)
-    this.#schedule()
+    this.#scheduleFlush()
   }
 
   /** How an item was used. */
   of(name: string): Use {
-    return this.#entries.get(name) ?? NEVER
+    return this.#entries.get(name) ?? NEVER_USED
   }
 
   /** Deletes the entry of an item that is not cached any more. */
@@ -125,7 +127,7 @@ export class Usage implements UseObserver {
     if (!this.#entries.delete(name) && this.#loaded) return
     this.#changed.delete(name)
     this.#forgotten.add(name)
-    this.#schedule()
+    this.#scheduleFlush()
   }
 
   /** Deletes the entries of items that are not cached, for example because their files were removed by hand. */
@@ -159,8 +161,11 @@ export class Usage implements UseObserver {
     await this.flush()
   }
 
-  /** If the clock was set back, uses in the future count as now. Otherwise those items would stay the newest until then. */
-  #notice(now: number): void {
+  /**
+   * If the clock was set back, resets future times to now. Otherwise those items would remain the most recently used
+   * until the clock catches up.
+   */
+  #clampFutureTimes(now: number): void {
     if (now >= this.#latest) return
     for (const [name, entry] of this.#entries) {
       if (entry.lastUsedAt <= now) continue
@@ -170,7 +175,7 @@ export class Usage implements UseObserver {
     this.#latest = now
   }
 
-  #schedule(): void {
+  #scheduleFlush(): void {
     if (this.#timer !== undefined || this.#closed || !this.#loaded) return
     const { flushMs = FLUSH_MS } = this.#parts
     this.#timer = setTimeout(() => {
@@ -196,7 +201,7 @@ export class Usage implements UseObserver {
       if (!this.#failing)
         this.#parts.log.warn({ err: error }, 'could not save when items were last used; trying again later')
       this.#failing = true
-      this.#schedule()
+      this.#scheduleFlush()
     }
   }
 
@@ -213,7 +218,7 @@ export class Usage implements UseObserver {
     this.#written = names.length
   }
 
-  *#lines(names: readonly string[]): Iterable<z.infer<typeof usedLine>> {
+  *#lines(names: readonly string[]): Iterable<z.infer<typeof usedLineSchema>> {
     for (let index = 0; index < names.length; index += ENTRIES_PER_LINE) {
       const used: [string, number, number][] = []
       for (const name of names.slice(index, index + ENTRIES_PER_LINE)) {
@@ -227,8 +232,8 @@ export class Usage implements UseObserver {
 
 /** Applies a line of the journal to `entries`; returns how many entries it has. */
 function readLine(line: unknown, entries: Map<string, Entry>): number {
-  const { used = [] } = usedLine.safeParse(line).data ?? {}
-  const { forgotten = [] } = forgottenLine.safeParse(line).data ?? {}
+  const { used = [] } = usedLineSchema.safeParse(line).data ?? {}
+  const { forgotten = [] } = forgottenLineSchema.safeParse(line).data ?? {}
   for (const name of forgotten) entries.delete(name)
   for (const [name, lastUsedAt, hits] of used) entries.set(name, { lastUsedAt, hits })
   return used.length + forgotten.length

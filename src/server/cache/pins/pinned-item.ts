@@ -22,15 +22,15 @@ import {
 export function parsePinnedItem(text: string): string {
   const [address = '', version, platform, ...rest] = text.trim().split(/ +/, 4)
   if (isRepositoryName(address)) {
-    if (version !== undefined) throw invalid(text, 'a git repository is pinned as a whole')
+    if (version !== undefined) throw invalidItemError(text, 'a git repository is pinned as a whole')
     return formatRepositoryAddress(parseRepositoryName(address))
   }
   const item = parseFullAddress(address)
   if (rest.length > 0 || (platform !== undefined && !SYNTAX[item.kind].hasPlatforms))
-    throw invalid(text, 'it has too many parts')
+    throw invalidItemError(text, 'it has too many parts')
   if (version === undefined) return formatItemAddress(item)
   const canonical = SYNTAX[item.kind].parseVersion(version)
-  if (canonical === undefined) throw invalid(text, `${JSON.stringify(version)} is not a version`)
+  if (canonical === undefined) throw invalidItemError(text, `${JSON.stringify(version)} is not a version`)
   return formatItemName({
     ...item,
     version: canonical,
@@ -38,7 +38,7 @@ export function parsePinnedItem(text: string): string {
   })
 }
 
-/** What pins and items are compared by. All spellings of a git repository share one copy. */
+/** The key for comparing pins and items. Repository names that differ only in case share one copy. */
 export function pinKey(item: string): string {
   return isRepositoryName(item) ? item.toLowerCase() : item
 }
@@ -49,7 +49,7 @@ export function pinnableForms(item: string): string[] {
   return parts.map((_, index) => parts.slice(0, index + 1).join(' '))
 }
 
-function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
+function invalidItemError(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
   const input = redactInput(text)
   const message = `not the name of an item: ${JSON.stringify(input)}: ${reason}`
   const hint = 'write HOST/NAMESPACE/TYPE VERSION OS_ARCH, or HOST/NAMESPACE/NAME/SYSTEM VERSION for a module'

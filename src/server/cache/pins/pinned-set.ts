@@ -1,7 +1,9 @@
 import { z } from 'zod'
 import { parsePinnedItem, pinKey } from './pinned-item.ts'
 
-/** The commit that a git ref had when it was warmed, as pin sets and jobs store it. See `WarmedRef` of the admin API. */
+/**
+ * The commit that a git ref had when it was warmed, as stored in pin sets and jobs. See the admin API's `WarmedGitRef`.
+ */
 export const PinnedRef = z.object({
   repository: z.string(),
   ref: z.string().regex(/^[^\p{Cc} ]+$/u),
@@ -16,7 +18,7 @@ export const PinnedSet = z.object({
   name: z.string(),
   /** ISO 8601. */
   updatedAt: z.string(),
-  /** Normalized by `parsePinnedItem`, without duplicates. An item without platform or version stands for all of them. */
+  /** Normalized by `parsePinnedItem`, without duplicates. A missing platform or version matches all of them. */
   items: z.array(z.string()),
   refs: z.array(PinnedRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
@@ -28,7 +30,7 @@ export type PinnedSet = z.infer<typeof PinnedSet>
 export type PinChange = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
 
 /**
- * Of several entries for one ref, the last counts. `now` is in milliseconds since 1970.
+ * If a ref has several entries, the last one wins. `now` is in milliseconds since 1970.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
 export function createPinnedSet(name: string, contents: ReturnType<PinChange>, now: number): PinnedSet {

@@ -5,7 +5,7 @@ import type { RecordStore } from '../../store/record-store.ts'
 import { pinKey, pinnableForms } from './pinned-item.ts'
 import { createPinnedSet, oldestFirst, type PinChange, type PinnedRef, PinnedSet } from './pinned-set.ts'
 
-const PinSetRecord = PinnedSet.omit({ name: true })
+const pinSetRecordSchema = PinnedSet.omit({ name: true })
   .extend({ format: z.literal(1) })
   .transform(({ format: _, ...set }) => set)
 
@@ -17,8 +17,8 @@ export interface PinnedSetsParts {
 }
 
 /**
- * Sets of pins, stored in the state directory and kept in memory. An item may be pinned before it is cached. (A release whose
- * files may not change is called frozen, not pinned.)
+ * Stores pin sets in the state directory, and keeps them in memory. An item can be pinned before it is cached. (A
+ * release whose files must not change is called frozen, not pinned.)
  */
 export class PinnedSets {
   /** The names of the sets whose records are damaged, until they are replaced or deleted. */
@@ -38,8 +38,8 @@ export class PinnedSets {
   static async open(parts: PinnedSetsParts): Promise<PinnedSets> {
     const sets = new PinnedSets(parts)
     for (const name of await parts.records.children(['pins'])) {
-      const parsed = PinSetRecord.safeParse(await parts.records.get(['pins', name]))
-      if (parsed.success) sets.#take({ name, ...parsed.data })
+      const parsed = pinSetRecordSchema.safeParse(await parts.records.get(['pins', name]))
+      if (parsed.success) sets.#addToIndex({ name, ...parsed.data })
       else sets.unreadable.add(name)
     }
     for (const set of sets.unreadable)
@@ -57,7 +57,7 @@ export class PinnedSets {
   }
 
   /**
-   * Creates or replaces a set. Whatever it names and is cached when this resolves stays cached.
+   * Creates or replaces a set. Any of its items that is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
   async put(name: string, change: PinChange): Promise<PinnedSet> {
@@ -65,7 +65,10 @@ export class PinnedSets {
     return await this.#serial.run(name, () => this.#write(create()))
   }
 
-  /** As `put`, for a set that exists elsewhere. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /**
+   * Like `put`, for a set that exists elsewhere.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
   async save(set: PinnedSet): Promise<PinnedSet> {
     return await this.#serial.run(set.name, () => this.#write(set))
   }
@@ -75,7 +78,7 @@ export class PinnedSets {
     return await this.#serial.run(name, async () => {
       if (!this.#sets.has(name) && !this.unreadable.has(name)) return false
       await this.#parts.records.delete(['pins', name])
-      this.#drop(name)
+      this.#removeFromIndex(name)
       return true
     })
   }
@@ -85,7 +88,10 @@ export class PinnedSets {
     return pinnableForms(item).some((form) => this.#setsByItem.has(form))
   }
 
-  /** Runs `remove` unless the item is pinned. A new set waits for it, so that no pin is confirmed too late to count. */
+  /**
+   * Runs `remove` unless the item is pinned. Saving a set waits for running removals, so that an item is never removed
+   * after its pin was confirmed.
+   */
   async unlessPinned<T>(item: string, remove: () => Promise<T>): Promise<T | undefined> {
     if (this.isPinned(item)) return undefined
     const removal = remove()
@@ -108,13 +114,13 @@ export class PinnedSets {
   async #write(set: PinnedSet): Promise<PinnedSet> {
     const { name, ...record } = set
     await this.#parts.records.put(['pins', name], { format: 1, ...record })
-    this.#drop(name)
-    this.#take(set)
+    this.#removeFromIndex(name)
+    this.#addToIndex(set)
     await Promise.allSettled(this.#removals)
     return set
   }
 
-  #take(set: PinnedSet): void {
+  #addToIndex(set: PinnedSet): void {
     this.#sets.set(set.name, set)
     for (const item of set.items.map(pinKey)) {
       const names = this.#setsByItem.get(item)
@@ -123,7 +129,7 @@ export class PinnedSets {
     }
   }
 
-  #drop(name: string): void {
+  #removeFromIndex(name: string): void {
     for (const item of this.#sets.get(name)?.items.map(pinKey) ?? []) {
       const names = this.#setsByItem.get(item)
       names?.delete(name)

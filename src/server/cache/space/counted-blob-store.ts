@@ -6,8 +6,8 @@ import type { SpaceReservation } from './space-reservation.ts'
 import { StoredBytes } from './stored-bytes.ts'
 
 /**
- * A blob store that adds up its contents, and reserves space in a `SpaceLedger` for each new blob. Only `put` needs no
- * reservation: it stores small evidence, without which nothing could be recorded.
+ * A blob store that tracks its total size, and reserves space in a `DiskSpaceLedger` for each new blob. Only `put`
+ * needs no reservation: it stores small verification files, without which nothing could be recorded.
  */
 export class CountedBlobStore implements BlobStore {
   readonly stored: StoredBytes
@@ -25,12 +25,18 @@ export class CountedBlobStore implements BlobStore {
     })
   }
 
-  /** Waits for a first reservation. `append` waits for more. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN` */
+  /**
+   * Waits for an initial reservation, which `append` extends.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN`
+   */
   async create(): Promise<IncomingBlob> {
     return await this.#create(await this.#ledger.reserve())
   }
 
-  /** Starts a blob of this size, if `SpaceLedger.reserveSpare` has room for it. @throws as `create` */
+  /**
+   * Starts a blob of this size, if `DiskSpaceLedger.reserveSpare` has room for it.
+   * @throws the same errors as `create`
+   */
   async createSpare(size: number): Promise<IncomingBlob | undefined> {
     const reservation = await this.#ledger.reserveSpare(size)
     return reservation && (await this.#create(reservation))
@@ -41,7 +47,7 @@ export class CountedBlobStore implements BlobStore {
     stack.use(reservation)
     const incoming = await this.#inner.create()
     stack.move()
-    return new CountedIncomingBlob(incoming, { reservation, stored: this.stored })
+    return new SpaceTrackingIncomingBlob(incoming, { reservation, stored: this.stored })
   }
 
   put(bytes: Uint8Array): Promise<BlobStat> {
@@ -77,7 +83,7 @@ export class CountedBlobStore implements BlobStore {
   }
 }
 
-class CountedIncomingBlob extends WrappedIncomingBlob {
+class SpaceTrackingIncomingBlob extends WrappedIncomingBlob {
   readonly #reservation: SpaceReservation
   readonly #stored: StoredBytes
 
@@ -104,7 +110,10 @@ class CountedIncomingBlob extends WrappedIncomingBlob {
     this.#reservation.wrote(0)
   }
 
-  /** Turns reserved into stored bytes, in one turn of the event loop. After a failure, the reservation ends with the disposal. */
+  /**
+   * Converts reserved bytes to stored bytes within one event loop tick. After a failure, the reservation is released on
+   * disposal.
+   */
   override async commit(): Promise<BlobStat> {
     let done = false
     const commit = async (): Promise<BlobStat> => {

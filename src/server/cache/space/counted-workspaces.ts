@@ -15,9 +15,9 @@ export interface Workspaces {
 }
 
 /**
- * Workspaces that count as reserved space. `git` and unpacking threads cannot wait for space while they run. So they wait
- * before they start, their directory is measured while they work, and eviction makes up for its size. The limits for modules
- * bound that size.
+ * Workspaces that count as reserved space. `git` and unpacking threads cannot pause for space, so they wait before they
+ * start. Their directory is measured while they run, and eviction makes up for its size. The module limits bound that
+ * size.
  */
 export class CountedWorkspaces implements Workspaces {
   readonly #inner: Workspaces
@@ -34,11 +34,11 @@ export class CountedWorkspaces implements Workspaces {
     const reservation = stack.use(await this.#ledger.reserve())
     const workspace = await this.#inner.create()
     stack.move()
-    return new CountedWorkspace(workspace, reservation)
+    return new SpaceTrackingWorkspace(workspace, reservation)
   }
 }
 
-class CountedWorkspace implements Workspace {
+class SpaceTrackingWorkspace implements Workspace {
   readonly #inner: Workspace
   readonly #reservation: SpaceReservation
   readonly #timer: NodeJS.Timeout

@@ -8,11 +8,11 @@ import type { CountedBlobStore } from './counted-blob-store.ts'
 import type { SpareBlobs } from './eviction-sources.ts'
 
 const DIRECTORY = 'derived'
-/** A blob gives way to another derived one after this time without use. Sooner, they could keep replacing each other. */
+/** A derived blob must be idle this long before another can evict it, or they could keep evicting each other. */
 const IDLE_MS = 3_600_000
 
-const DerivedRecord = z.object({ digest: z.string().refine(isDigest), size: z.number() })
-type Derived = z.infer<typeof DerivedRecord> & { usedAt: number }
+const derivedRecordSchema = z.object({ digest: z.string().refine(isDigest), size: z.number() })
+type Derived = z.infer<typeof derivedRecordSchema> & { usedAt: number }
 
 export interface DerivedBlobsParts {
   readonly records: RecordStore
@@ -35,7 +35,7 @@ export class DerivedBlobs implements SpareBlobs {
   /** The sizes of deleted blobs that clients may still be reading, by their own digests. */
   readonly #deleted = new Map<string, number>()
   readonly #writing = new Map<string, AbortController>()
-  readonly #turns = new SerialByKey()
+  readonly #locks = new SerialByKey()
 
   constructor(parts: DerivedBlobsParts) {
     this.#parts = parts
@@ -44,7 +44,7 @@ export class DerivedBlobs implements SpareBlobs {
   async load(): Promise<void> {
     const { records, now, log } = this.#parts
     for (const original of await records.children([DIRECTORY])) {
-      const record = DerivedRecord.safeParse(await records.get([DIRECTORY, original])).data
+      const record = derivedRecordSchema.safeParse(await records.get([DIRECTORY, original])).data
       if (record !== undefined) this.#known.set(original, { ...record, usedAt: now() })
       else {
         log.warn({ digest: original }, 'deleted the damaged record of an uncompressed copy; the copy will be rebuilt')
@@ -73,7 +73,10 @@ export class DerivedBlobs implements SpareBlobs {
     if (derived !== undefined) derived.usedAt = this.#parts.now()
   }
 
-  /** False if there is no room, or if the space was needed or the original deleted meanwhile. Calls must not overlap. */
+  /**
+   * Returns false if there is no room, or if the space was reclaimed or the original was deleted during the write.
+   * Calls must not overlap.
+   */
   async store(original: string, size: number, bytes: AsyncIterable<Uint8Array>, stop: AbortSignal): Promise<boolean> {
     const idleBefore = this.#parts.now() - IDLE_MS
     for (;;) {
@@ -90,7 +93,7 @@ export class DerivedBlobs implements SpareBlobs {
   async forget(original: string): Promise<number> {
     const { records, holds, deleteQuarantined } = this.#parts
     this.#writing.get(original)?.abort()
-    using _turn = await this.#turns.lock(original)
+    using _lock = await this.#locks.lock(original)
     const derived = this.#known.get(original)
     if (derived === undefined) return 0
     this.#known.delete(original)
@@ -135,16 +138,16 @@ export class DerivedBlobs implements SpareBlobs {
 
   async #write(original: string, size: number, bytes: AsyncIterable<Uint8Array>, stop: AbortSignal) {
     const { records, blobs, holds, now } = this.#parts
-    using _turn = await this.#turns.lock(original)
+    using _lock = await this.#locks.lock(original)
     const writing = new AbortController()
     this.#writing.set(original, writing)
     using _writing = { [Symbol.dispose]: () => void this.#writing.delete(original) }
     if ((await blobs.stat(original)) === undefined) return false
     await using incoming = await blobs.createSpare(size)
     if (incoming === undefined) return 'no room'
-    for await (const piece of bytes) {
+    for await (const chunk of bytes) {
       if (writing.signal.aborted || stop.aborted) return false
-      await incoming.append(piece)
+      await incoming.append(chunk)
     }
     const digest = incoming.digest()
     await using _hold = await holds.hold(digest, 'recording')

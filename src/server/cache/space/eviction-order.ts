@@ -11,7 +11,7 @@ export interface EvictionCandidate {
 }
 
 export interface Survey {
-  /** The least recently used first. Not necessarily all. */
+  /** Least recently used first. The list may be truncated. */
   readonly candidates: EvictionCandidate[]
   /** True if more could be evicted once it is no longer in use. */
   readonly isBusy: boolean
@@ -19,7 +19,7 @@ export interface Survey {
   readonly pinned: number
 }
 
-/** What a survey needs to know about items. */
+/** The information about items that a scan needs. */
 export interface SurveyRules {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]
@@ -28,21 +28,21 @@ export interface SurveyRules {
   isBusy(item: CachedItem): boolean
 }
 
-/** Candidates of one survey. More of them make surveys rarer. */
+/** The maximum number of candidates per scan. A higher number means fewer scans. */
 const MAX_CANDIDATES = 512
-/** Requests get a turn after this many items. */
-const ITEMS_AT_ONCE = 1_000
+/** The scan yields to the event loop after this many items. */
+const ITEMS_PER_TICK = 1_000
 
 /**
- * Finds the least recently used blobs. A blob that several items share counts once: its last use is that of the item used
- * last, and it is pinned if any of them is.
+ * Finds the least recently used blobs. A blob that several items share counts once. It has the latest use of those
+ * items, and is pinned if any of them is.
  */
 export async function survey(items: readonly CachedItem[], rules: SurveyRules): Promise<Survey> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
   let pinned = 0
   for (const [index, item] of items.entries()) {
-    if (index % ITEMS_AT_ONCE === ITEMS_AT_ONCE - 1) await setImmediate()
+    if (index % ITEMS_PER_TICK === ITEMS_PER_TICK - 1) await setImmediate()
     const { digest, size } = item
     const owners = rules.ownersOf(item)
     // Looks at each blob once. Items that were deleted meanwhile have no owners.

@@ -1,4 +1,4 @@
-/** The result of one eviction. Bytes. */
+/** Sizes are in bytes. */
 export interface Eviction {
   /** Zero if nothing can be evicted now. */
   readonly freed: number
@@ -6,11 +6,14 @@ export interface Eviction {
   readonly mayFreeMore: boolean
   /** Set while it is not known yet which archives were used least recently. */
   readonly isLoading?: boolean
-  /** What sets of pins protect. */
+  /** The bytes that pin sets protect. */
   readonly pinned: number
 }
 
-/** Evicts at least one item, and more to free `bytes`. `urgent`: a download waits for the space. @throws MirrorError `STORAGE_FAILED` */
+/**
+ * Evicts at least one item, and more as needed to free `bytes`. `urgent` means that a download is waiting.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
 export type Evict = (options: { urgent: boolean; bytes: number }) => Promise<Eviction>
 
 /** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
@@ -29,7 +32,7 @@ export interface SpareBlobs {
   evict(): Promise<number>
 }
 
-interface Trimming {
+interface TrimOptions {
   /** Measures by how many bytes usage is above a water mark. */
   readonly excess: (mark: 'high' | 'low') => Promise<number>
   readonly mayContinue: () => boolean
@@ -55,7 +58,7 @@ export class EvictionSources {
   }
 
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
-  async trim({ excess, mayContinue }: Trimming): Promise<void> {
+  async trim({ excess, mayContinue }: TrimOptions): Promise<void> {
     if (this.#isTrimming) return
     this.#isTrimming = true
     try {

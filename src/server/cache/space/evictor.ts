@@ -13,10 +13,10 @@ import type { OrphanSweep } from './orphan-sweep.ts'
 
 /** Time between two searches for orphans. The first one is at the first eviction. */
 const SWEEP_EVERY_MS = 6 * 3_600_000
-/** After a survey that found nothing, the next one waits this many times as long as that one took. */
-const REST_FACTOR = 10
-/** Small items that are evicted in parallel. */
-const AT_ONCE = 8
+/** After a scan that found nothing, the next scan waits for this multiple of its duration. */
+const BACKOFF_FACTOR = 10
+/** The maximum number of small items that are evicted concurrently. */
+const MAX_BATCH_SIZE = 8
 
 /** When items were used last. Milliseconds since 1970. */
 export interface UsageTimes {
@@ -38,15 +38,15 @@ export interface EvictorParts {
 }
 
 /**
- * Evicts the least recently used items; in the background also orphans, which no record names. Pinned items, and those that
- * are being read or stored, are never evicted; but if a download waits for space, slow clients are disconnected. Records of releases stay, so that an archive that is fetched again must have
- * the same digest.
+ * Evicts the least recently used items and, in the background, orphans (blobs without a record). Items that are pinned,
+ * being read or being stored are never evicted, but slow clients are disconnected if a download is waiting for space.
+ * Release records stay, so an archive that is fetched again must have the same digest.
  */
 export class Evictor {
   readonly #parts: EvictorParts
-  readonly #turn = new ConcurrencyLimit(1)
-  #survey: Survey = { candidates: [], isBusy: false, pinned: 0 }
-  #restUntil = Number.NEGATIVE_INFINITY
+  readonly #mutex = new ConcurrencyLimit(1)
+  #lastScan: Survey = { candidates: [], isBusy: false, pinned: 0 }
+  #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
   #isReconciled = false
 
@@ -66,21 +66,21 @@ export class Evictor {
    */
   async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<Eviction> {
     const swept = urgent ? 0 : await this.#sweep()
-    // Without all times of use, this might evict what was used last.
+    // Until all usage times are loaded, this could evict the most recently used item.
     if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
-    const freed = swept > 0 ? swept : await this.#turn.run(() => this.#evictNext(bytes))
+    const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
     if (urgent && freed === 0) this.#dropSlowClients()
-    return { freed, mayFreeMore: this.#survey.isBusy, pinned: this.#survey.pinned }
+    return { freed, mayFreeMore: this.#lastScan.isBusy, pinned: this.#lastScan.pinned }
   }
 
-  /** Makes one more blob evictable. The end of its holds causes the next eviction. */
+  /** Makes one more blob evictable. Releasing its holds triggers the next eviction. */
   #dropSlowClients(): void {
     const { inventory, pins, holds } = this.#parts
     const dropped = holds.dropSlowClients((digest) => {
       const owners = inventory.ownersOf(assertSha256(digest))
       return owners.length > 0 && !owners.some((item) => pins.isPinned(item.name))
     })
-    if (dropped !== undefined) this.#restUntil = Number.NEGATIVE_INFINITY
+    if (dropped !== undefined) this.#nextScanAt = Number.NEGATIVE_INFINITY
   }
 
   async #sweep(): Promise<number> {
@@ -102,29 +102,29 @@ export class Evictor {
 
   async #evictNext(bytes: number): Promise<number> {
     const freed = await this.#evictFirst(bytes)
-    if (freed > 0 || performance.now() < this.#restUntil) return freed
-    await this.#look()
+    if (freed > 0 || performance.now() < this.#nextScanAt) return freed
+    await this.#scan()
     return await this.#evictFirst(bytes)
   }
 
-  async #look(): Promise<void> {
+  async #scan(): Promise<void> {
     const { inventory, usage, pins } = this.#parts
     const began = performance.now()
-    this.#survey = await survey(inventory.all(), {
+    this.#lastScan = await survey(inventory.all(), {
       ownersOf: (item) => inventory.ownersOf(item.digest),
       lastUsed: (item) => usage.of(item.name).lastUsedAt ?? item.cachedAt,
       isPinned: (item) => pins.isPinned(item.name),
       isBusy: (item) => this.#isBusy(item),
     })
     const now = performance.now()
-    if (this.#survey.candidates.length === 0) this.#restUntil = now + REST_FACTOR * (now - began)
+    if (this.#lastScan.candidates.length === 0) this.#nextScanAt = now + BACKOFF_FACTOR * (now - began)
   }
 
   /** Evicts the first candidates that still may be evicted. */
   async #evictFirst(bytes: number): Promise<number> {
-    const { candidates } = this.#survey
+    const { candidates } = this.#lastScan
     while (candidates.length > 0) {
-      const freed = await Promise.all(takeSome(candidates, bytes).map((candidate) => this.#remove(candidate)))
+      const freed = await Promise.all(takeBatch(candidates, bytes).map((candidate) => this.#remove(candidate)))
       const sum = freed.reduce((total, each) => total + each, 0)
       if (sum > 0) return sum
     }
@@ -137,7 +137,7 @@ export class Evictor {
     const isUsedSince = owners.some(({ name, cachedAt }) => (usage.of(name).lastUsedAt ?? cachedAt) > usedAt)
     if (isUsedSince || owners.some((item) => pins.isPinned(item.name))) return 0
     if (owners.some((item) => this.#isBusy(item))) {
-      this.#survey = { ...this.#survey, isBusy: true }
+      this.#lastScan = { ...this.#lastScan, isBusy: true }
       return 0
     }
     let freed = 0
@@ -158,10 +158,10 @@ export class Evictor {
   }
 }
 
-/** Removes the first candidates from the list: as many as have `bytes` together, but not too many at once. */
-function takeSome(candidates: EvictionCandidate[], bytes: number): EvictionCandidate[] {
+/** Removes enough candidates from the start of the list to total `bytes`, up to `MAX_BATCH_SIZE`. */
+function takeBatch(candidates: EvictionCandidate[], bytes: number): EvictionCandidate[] {
   let [count, sum] = [0, 0]
-  for (const { size } of candidates.slice(0, AT_ONCE)) {
+  for (const { size } of candidates.slice(0, MAX_BATCH_SIZE)) {
     if (sum >= bytes) break
     count += 1
     sum += size

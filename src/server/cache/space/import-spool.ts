@@ -14,7 +14,7 @@ const STEP_BYTES = 1_000_000
 const MARGIN_BYTES = 16_000_000
 
 export interface SpoolParts {
-  /** Not counted, because that would evict. */
+  /** These workspaces must not reserve space, because that would cause evictions. */
   readonly workspaces: Workspaces
   readonly ledger: SpaceLedger
   /**
@@ -32,7 +32,7 @@ export interface Spool extends AsyncDisposable {
 
 /**
  * Copies a file as it arrives. It is not decompressed, so it never takes more space than was sent.
- * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what `bytes` throws; the reason of `signal`
+ * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `bytes`; the reason of `signal`
  */
 export async function spoolImport(
   bytes: AsyncIterable<Uint8Array>,
@@ -49,15 +49,15 @@ export async function spoolImport(
   const evictsBelow = mayEvict ? undefined : waterMark(ledger.limits, 'high').minFree
   const keepFree = (evictsBelow ?? 0) + MARGIN_BYTES
   let [size, checkedUpTo] = [0, 0]
-  for await (const piece of bytes) {
+  for await (const chunk of bytes) {
     signal.throwIfAborted()
-    size += piece.length
+    size += chunk.length
     await reservation?.cover(size, signal)
     if (size > checkedUpTo) {
-      if ((await ledger.diskFree()) - piece.length < keepFree) throw noRoom(size, keepFree)
+      if ((await ledger.diskFree()) - chunk.length < keepFree) throw noSpaceError(size, keepFree)
       checkedUpTo = size + STEP_BYTES
     }
-    await workspace.run(() => file.appendFile(piece))
+    await workspace.run(() => file.appendFile(chunk))
     reservation?.wrote(size)
   }
   const resources = opened.move()
@@ -75,7 +75,7 @@ async function* readAll(file: FileHandle, path: string, signal: AbortSignal): As
   }
 }
 
-function noRoom(size: number, keepFree: number): MirrorError {
+function noSpaceError(size: number, keepFree: number): MirrorError {
   const message = `nothing was imported: a signed export is copied to dataDir before it is verified, and after ${prettyBytes(size)} the disk had only the ${prettyBytes(keepFree)} left that must stay free. Free some space, or transfer smaller exports`
   return new MirrorError('STORAGE_FULL', message, { operation: 'spool' })
 }

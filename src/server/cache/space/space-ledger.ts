@@ -18,39 +18,40 @@ export interface SpaceLedgerParts {
   readonly onRefused?: () => void
 }
 
-/** Waiting requests are rejected after this time without any progress … */
-const PATIENCE_MS = 60_000
-/** … or after this time, if nothing can be evicted. A new blob needs a moment until its record makes it evictable … */
-const HOPELESS_MS = 3_000
-/** … and in any case after this time. */
+/** A waiting request is rejected after this time without progress. */
+const NO_PROGRESS_TIMEOUT_MS = 60_000
+/** The timeout if nothing can be evicted. It is not zero, because a new blob is evictable only once it is recorded. */
+const NOTHING_EVICTABLE_TIMEOUT_MS = 3_000
+/** A waiting request is rejected after this time, even if there is progress. */
 const MAX_WAIT_MS = 15 * 60_000
 /** While requests wait, the disk is checked this often for changes by other programs. */
-const LOOK_MS = 500
+const DISK_POLL_MS = 500
 
 /**
- * Keeps the limits of disk use. Downloads reserve space in steps as they grow. If space is short, they wait for eviction,
- * the oldest reservation first. If nothing can be evicted, one reservation at a time may exceed the limit: otherwise
- * half-finished downloads would wait for each other. So the excess is one archive at most. From 95 % of the limit on,
- * eviction runs in the background until 90 % are used.
+ * Enforces the disk usage limits. Downloads reserve space in steps as they grow. If space is short, they wait for
+ * eviction, oldest reservation first.
+ * If nothing can be evicted, one reservation at a time may exceed the limit, because half-finished downloads would
+ * otherwise deadlock. The excess is therefore at most one archive.
+ * At 95% of the limit, eviction runs in the background until usage is down to 90%.
  */
 export class SpaceLedger implements ReservationLedger {
   readonly limits: SpaceLimits
   readonly #parts: SpaceLedgerParts
   readonly #queue = new SpaceQueue()
   readonly #sources = new EvictionSources()
-  /** The part of `#use.used` that git repositories take. */
-  #repositories = 0
-  #use: SpaceUse = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
+  /** The part of `#usage.used` that git repositories take. */
+  #repositoryBytes = 0
+  #usage: SpaceUse = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
   #measured = Promise.withResolvers<void>()
   #isKnown = false
   #isMeasured = false
-  #made = 0
-  #open = 0
+  #createdCount = 0
+  #openCount = 0
   /** The one reservation that may exceed the limit. */
-  #over: SpaceReservation | undefined
+  #overLimit: SpaceReservation | undefined
   #progressAt = performance.now()
   /** When something was last seen that may free space later. */
-  #hopeAt = Number.NEGATIVE_INFINITY
+  #mayFreeMoreAt = Number.NEGATIVE_INFINITY
   #changes = Promise.withResolvers<void>()
   #serving = false
 
@@ -58,17 +59,17 @@ export class SpaceLedger implements ReservationLedger {
     this.#parts = parts
     this.limits = parts.limits
     const { shutdown } = parts
-    shutdown.addEventListener('abort', () => this.#refuseAll(shutdown.reason), { once: true })
+    shutdown.addEventListener('abort', () => this.#rejectAll(shutdown.reason), { once: true })
   }
 
   /** Disk usage of all stored blobs, in bytes; undefined until it has been measured. */
   get used(): number | undefined {
-    return this.#isMeasured ? this.#use.used : undefined
+    return this.#isMeasured ? this.#usage.used : undefined
   }
 
   /** Bytes reserved for downloads. */
   get reserved(): number {
-    return this.#use.reserved
+    return this.#usage.reserved
   }
 
   /** Free bytes of the disk. @throws MirrorError `STORAGE_FAILED` */
@@ -76,7 +77,7 @@ export class SpaceLedger implements ReservationLedger {
     return this.#parts.diskFree()
   }
 
-  /** Sets the function that makes space, and the blobs that go before all others. */
+  /** Sets the eviction function, and the blobs that are evicted before all others. */
   evictBy(evict: Evict, spare?: SpareBlobs): void {
     this.#sources.spare = spare
     this.#sources.archives = evict
@@ -89,13 +90,14 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   /**
-   * Updates the disk usage. `isWhole`: all blobs are included. With `maxSize`, reservations wait for that. `isExact`: they are
-   * also measured, not only remembered. Eviction in the background waits for that.
+   * Updates the disk usage.
+   * `isWhole`: the figure includes all blobs. With `maxSize`, reservations wait for that.
+   * `isExact`: the figure was measured, not carried over from the last run. Background eviction waits for that.
    */
   setUsed(bytes: number, { isWhole, isExact = isWhole }: { isWhole: boolean; isExact?: boolean }): void {
-    const used = bytes + this.#repositories
-    if (used < this.#use.used) this.#progressAt = performance.now()
-    this.#use = { ...this.#use, used }
+    const used = bytes + this.#repositoryBytes
+    if (used < this.#usage.used) this.#progressAt = performance.now()
+    this.#usage = { ...this.#usage, used }
     if (isWhole) this.#measured.resolve()
     this.#isKnown = isWhole
     this.#isMeasured = isExact
@@ -104,16 +106,19 @@ export class SpaceLedger implements ReservationLedger {
 
   /** Updates the disk usage of git repositories, which is part of the whole. Bytes. */
   setRepositories(bytes: number): void {
-    this.#use = { ...this.#use, used: this.#use.used + bytes - this.#repositories }
-    this.#repositories = bytes
+    this.#usage = { ...this.#usage, used: this.#usage.used + bytes - this.#repositoryBytes }
+    this.#repositoryBytes = bytes
     this.poke()
   }
 
-  /** Reserves a first step, after waiting for space. The caller disposes of the reservation. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
+  /**
+   * Waits for space, and makes an initial reservation. The caller disposes of it.
+   * @throws MirrorError `STORAGE_FULL`; the reason of the signal
+   */
   async reserve(signal?: AbortSignal): Promise<SpaceReservation> {
-    const reservation = new SpaceReservation(this, this.#made)
-    this.#made += 1
-    this.#open += 1
+    const reservation = new SpaceReservation(this, this.#createdCount)
+    this.#createdCount += 1
+    this.#openCount += 1
     try {
       await reservation.begin(signal)
       return reservation
@@ -123,15 +128,18 @@ export class SpaceLedger implements ReservationLedger {
     }
   }
 
-  /** Reserves space only if that causes no eviction, and leaves as much again on the disk. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Reserves space only if that causes no eviction, and the disk has at least twice that much free.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async reserveSpare(size: number): Promise<SpaceReservation | undefined> {
     const bytes = inBlocks(size)
     await this.#refresh()
     const free = await this.diskFree()
     const isKnown = this.#isKnown || this.limits.maxSize === undefined
-    if (!isKnown || this.#queue.size > 0 || free < 2 * bytes || this.#isHigh(bytes)) return undefined
-    const reservation = new SpaceReservation(this, this.#made++)
-    this.#open += 1
+    if (!isKnown || this.#queue.size > 0 || free < 2 * bytes || this.#isAboveHighMark(bytes)) return undefined
+    const reservation = new SpaceReservation(this, this.#createdCount++)
+    this.#openCount += 1
     reservation.add(bytes)
     return reservation
   }
@@ -141,7 +149,7 @@ export class SpaceLedger implements ReservationLedger {
     if (this.#queue.size > 0) {
       this.#changes.resolve()
       this.#inBackground(this.#serve())
-    } else if (this.#isHigh()) {
+    } else if (this.#isAboveHighMark()) {
       this.#inBackground(this.#trim())
     }
   }
@@ -157,9 +165,9 @@ export class SpaceLedger implements ReservationLedger {
     this.#parts.shutdown.throwIfAborted()
     signal?.throwIfAborted()
     const most = (maxSize ?? Number.POSITIVE_INFINITY) - reservation.bytes
-    if (maxSize !== undefined && least > most) throw this.#refused(tooLarge(maxSize))
+    if (maxSize !== undefined && least > most) throw this.#countRejection(tooLarge(maxSize))
     const bytes = Math.min(wanted, most)
-    const goesFirst = reservation === this.#over
+    const goesFirst = reservation === this.#overLimit
     const request = {
       reservation,
       bytes,
@@ -184,20 +192,21 @@ export class SpaceLedger implements ReservationLedger {
 
   async assertPossible(bytes: number): Promise<void> {
     const { maxSize, minFree } = this.limits
-    if (maxSize !== undefined && bytes > maxSize) throw this.#refused(tooLarge(maxSize, bytes))
+    if (maxSize !== undefined && bytes > maxSize) throw this.#countRejection(tooLarge(maxSize, bytes))
     if (minFree === undefined || this.used === undefined) return
-    if (bytes > (await this.diskFree()) + this.used - minFree) throw this.#refused(tooLargeForDisk(minFree, bytes))
+    if (bytes > (await this.diskFree()) + this.used - minFree)
+      throw this.#countRejection(tooLargeForDisk(minFree, bytes))
   }
 
   change(reserved: number, unwritten: number): void {
-    const use = this.#use
-    this.#use = { ...use, reserved: use.reserved + reserved, unwritten: use.unwritten + unwritten }
+    const use = this.#usage
+    this.#usage = { ...use, reserved: use.reserved + reserved, unwritten: use.unwritten + unwritten }
     if (reserved > 0) this.poke()
   }
 
   close(reservation: SpaceReservation): void {
-    this.#open -= 1
-    if (this.#over === reservation) this.#over = undefined
+    this.#openCount -= 1
+    if (this.#overLimit === reservation) this.#overLimit = undefined
     this.#progressAt = performance.now()
     this.poke()
   }
@@ -205,15 +214,15 @@ export class SpaceLedger implements ReservationLedger {
   async #refresh(): Promise<void> {
     if (this.limits.minFree === undefined) return
     const free = (this.#sources.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
-    this.#use = { ...this.#use, free }
+    this.#usage = { ...this.#usage, free }
   }
 
   #fits({ bytes }: SpaceRequest): boolean {
-    return excess(archiveLimits(this.limits), this.#use, bytes) <= 0
+    return excess(archiveLimits(this.limits), this.#usage, bytes) <= 0
   }
 
-  #isHigh(more = 0): boolean {
-    return excess(waterMark(this.limits, 'high'), this.#use, more) > 0
+  #isAboveHighMark(more = 0): boolean {
+    return excess(waterMark(this.limits, 'high'), this.#usage, more) > 0
   }
 
   #grant(request: SpaceRequest): void {
@@ -230,83 +239,85 @@ export class SpaceLedger implements ReservationLedger {
     this.#serving = true
     try {
       // On a very slow disk, measuring may take longer. Downloads do not wait for it then.
-      if (this.limits.maxSize !== undefined) await settledWithin(this.#measured.promise, PATIENCE_MS)
-      for (let { head } = this.#queue; head !== undefined; head = this.#queue.head) await this.#attend(head)
+      if (this.limits.maxSize !== undefined) await settledWithin(this.#measured.promise, NO_PROGRESS_TIMEOUT_MS)
+      for (let { head } = this.#queue; head !== undefined; head = this.#queue.head) await this.#serveHead(head)
     } catch (error) {
-      // Without the free space of the disk, no request can be granted.
-      this.#refuseAll(error)
+      // No request can be granted if the free disk space is unknown.
+      this.#rejectAll(error)
     } finally {
       this.#serving = false
     }
     await this.#trim()
   }
 
-  async #attend(head: SpaceRequest): Promise<void> {
+  async #serveHead(head: SpaceRequest): Promise<void> {
     this.#changes = Promise.withResolvers<void>()
     const { promise: changed } = this.#changes
     await this.#refresh()
     if (head !== this.#queue.head) return
     if (this.#fits(head)) return this.#grant(head)
-    const usedBefore = this.#use.used
+    const usedBefore = this.#usage.used
     const { freed, mayFreeMore, pinned } = await this.#sources.evict({ urgent: true, bytes: head.bytes - head.freed })
     if (freed > 0) this.#progressAt = performance.now()
     // Small files free more than their size, because they take whole blocks.
-    head.freed += Math.max(freed, usedBefore - this.#use.used)
+    head.freed += Math.max(freed, usedBefore - this.#usage.used)
     if (head !== this.#queue.head) return
-    // Enough for this request, even if `maxSize` stays exceeded: reducing the rest is not its task.
-    const leavesFree = excess({ ...this.limits, maxSize: undefined }, this.#use, head.bytes) <= 0
+    // A request only has to free its own size, even if `maxSize` is still exceeded.
+    const leavesFree = excess({ ...this.limits, maxSize: undefined }, this.#usage, head.bytes) <= 0
     if (head.freed >= head.bytes && leavesFree) return this.#grant(head)
     if (freed > 0) return
-    if (this.#mayGoOver(head)) {
-      this.#over = head.reservation
+    if (this.#mayExceedLimit(head)) {
+      this.#overLimit = head.reservation
       return this.#grant(head)
     }
-    const full = noSpace(this.limits, this.#use, pinned)
-    const othersRun = this.#open > this.#queue.size
-    if (mayFreeMore || othersRun) this.#hopeAt = performance.now()
+    const full = noSpace(this.limits, this.#usage, pinned)
+    const othersRun = this.#openCount > this.#queue.size
+    if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
     this.#queue.refuse(
       full,
-      (request) => this.#isLate(request),
+      (request) => this.#hasTimedOut(request),
       () => this.#parts.onRefused?.(),
     )
-    if (head === this.#queue.head) await settledWithin(changed, LOOK_MS)
+    if (head === this.#queue.head) await settledWithin(changed, DISK_POLL_MS)
   }
 
-  /** One reservation may exceed the limit, if the others together keep it. It stays the same one until it ends. */
-  #mayGoOver({ reservation }: SpaceRequest): boolean {
-    if (this.#over !== undefined) return this.#over === reservation
+  /**
+   * One reservation may exceed the limit if the others together stay within it. It keeps that right until it closes.
+   */
+  #mayExceedLimit({ reservation }: SpaceRequest): boolean {
+    if (this.#overLimit !== undefined) return this.#overLimit === reservation
     const { bytes, written } = reservation
-    const { used, reserved, unwritten, free } = this.#use
+    const { used, reserved, unwritten, free } = this.#usage
     const others = { used, reserved: reserved - bytes, unwritten: unwritten - (bytes - written), free: free + written }
     return excess(archiveLimits(this.limits), others, 0) <= 0
   }
 
-  #isLate({ since }: SpaceRequest): boolean {
+  #hasTimedOut({ since }: SpaceRequest): boolean {
     const now = performance.now()
     const idleSince = Math.max(since, this.#progressAt)
-    if (now - idleSince >= PATIENCE_MS || now - since >= MAX_WAIT_MS) return true
-    return now - Math.max(idleSince, this.#hopeAt) >= HOPELESS_MS
+    if (now - idleSince >= NO_PROGRESS_TIMEOUT_MS || now - since >= MAX_WAIT_MS) return true
+    return now - Math.max(idleSince, this.#mayFreeMoreAt) >= NOTHING_EVICTABLE_TIMEOUT_MS
   }
 
   async #trim(): Promise<void> {
     const isKnown = this.#isMeasured || this.limits.maxSize === undefined
-    if (!isKnown || !this.#isHigh()) return
+    if (!isKnown || !this.#isAboveHighMark()) return
     await this.#sources.trim({
       excess: async (mark) => {
         await this.#refresh()
-        return excess(waterMark(this.limits, mark), this.#use, 0)
+        return excess(waterMark(this.limits, mark), this.#usage, 0)
       },
-      // After the waiting requests, this is called again.
+      // Trimming resumes once the waiting requests are served.
       mayContinue: () => this.#queue.size === 0 && !this.#parts.shutdown.aborted,
     })
   }
 
-  #refused(error: MirrorError): MirrorError {
+  #countRejection(error: MirrorError): MirrorError {
     this.#parts.onRefused?.()
     return error
   }
 
-  #refuseAll(reason: unknown): void {
+  #rejectAll(reason: unknown): void {
     this.#queue.refuse(reason)
     this.#changes.resolve()
     this.#measured.resolve()

@@ -19,13 +19,13 @@ export interface SpaceUse {
 }
 
 /** Above this fraction of the limit, eviction runs in the background … */
-const HIGH = 0.95
+const HIGH_WATER_MARK = 0.95
 /** … until usage is down to this fraction. */
-const LOW = 0.9
+const LOW_WATER_MARK = 0.9
 
-/** The fraction of the limit that is set aside for evidence, and its maximum. Evidence is small and never rejected. */
-const EVIDENCE = 0.01
-const MAX_EVIDENCE = 16 * 1024 * 1024
+/** The fraction of the limit that is set aside for verification files, which are small and never rejected. */
+const VERIFICATION_FILES_FRACTION = 0.01
+const MAX_VERIFICATION_FILES_BYTES = 16 * 1024 * 1024
 
 /** By how many bytes `more` would exceed a limit; zero or less if it fits. */
 export function excess({ maxSize, minFree }: SpaceLimits, use: SpaceUse, more: number): number {
@@ -36,15 +36,18 @@ export function excess({ maxSize, minFree }: SpaceLimits, use: SpaceUse, more: n
 
 /** The `high` or `low` water marks of the limits. */
 export function waterMark({ maxSize, minFree }: SpaceLimits, mark: 'high' | 'low'): SpaceLimits {
-  const part = mark === 'high' ? HIGH : LOW
+  const part = mark === 'high' ? HIGH_WATER_MARK : LOW_WATER_MARK
   return {
     maxSize: maxSize === undefined ? undefined : Math.round(maxSize * part),
     minFree: minFree === undefined ? undefined : Math.round(minFree * (2 - part)),
   }
 }
 
-/** The limits for archives, without the space that is set aside for evidence. */
+/** The limits for archives, without the space that is set aside for verification files. */
 export function archiveLimits({ maxSize, minFree }: SpaceLimits): SpaceLimits {
   if (maxSize === undefined) return { maxSize, minFree }
-  return { maxSize: maxSize - Math.min(Math.round(maxSize * EVIDENCE), MAX_EVIDENCE), minFree }
+  return {
+    maxSize: maxSize - Math.min(Math.round(maxSize * VERIFICATION_FILES_FRACTION), MAX_VERIFICATION_FILES_BYTES),
+    minFree,
+  }
 }

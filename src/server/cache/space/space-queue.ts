@@ -27,14 +27,14 @@ export class SpaceQueue {
   add(request: SpaceRequest): void {
     const isBefore = (other: SpaceRequest): boolean =>
       request.goesFirst || (!other.goesFirst && request.reservation.age < other.reservation.age)
-    const place = this.#requests.findIndex(isBefore)
-    this.#requests.splice(place === -1 ? this.size : place, 0, request)
+    const index = this.#requests.findIndex(isBefore)
+    this.#requests.splice(index === -1 ? this.size : index, 0, request)
   }
 
   /** Does nothing if it is not in the queue. */
   remove(request: SpaceRequest): void {
-    const place = this.#requests.indexOf(request)
-    if (place !== -1) this.#requests.splice(place, 1)
+    const index = this.#requests.indexOf(request)
+    if (index !== -1) this.#requests.splice(index, 1)
   }
 
   /** Call this when another request gets space, because it may take the bytes that were evicted for these. */
@@ -42,12 +42,12 @@ export class SpaceQueue {
     for (const request of this.#requests) request.freed = 0
   }
 
-  /** Removes and rejects all requests that match. Calls `onRefused` for each. */
-  refuse(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRefused?: () => void): void {
+  /** Removes and rejects all requests that match. Calls `onRejected` for each. */
+  refuse(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRejected?: () => void): void {
     for (const request of this.#requests.filter(matches)) {
       this.remove(request)
       request.reject(reason)
-      onRefused?.()
+      onRejected?.()
     }
   }
 }

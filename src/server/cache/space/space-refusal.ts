@@ -18,7 +18,7 @@ export function noSpace(
       ? []
       : [`archives.minFree is ${prettyBytes(minFree)}, and the disk has ${prettyBytes(free)} free`]),
   ]
-  return full(
+  return storageFullError(
     `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, raise the limit, or use a larger disk.`,
   )
 }
@@ -26,16 +26,18 @@ export function noSpace(
 /** The download alone exceeds `maxSize`. `bytes`: its size, if known. */
 export function tooLarge(maxSize: number, bytes?: number): MirrorError<'STORAGE_FULL'> {
   const size = bytes === undefined ? 'This download is' : `This download (${prettyBytes(bytes)}) is`
-  return full(`${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it.`)
+  return storageFullError(
+    `${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it.`,
+  )
 }
 
 /** The download does not fit on the disk, even if everything else is evicted. */
 export function tooLargeForDisk(minFree: number, bytes: number): MirrorError<'STORAGE_FULL'> {
-  return full(
+  return storageFullError(
     `This download (${prettyBytes(bytes)}) does not fit on the disk, even if everything else is evicted: archives.minFree keeps ${prettyBytes(minFree)} free. Use a larger disk, or lower the limit.`,
   )
 }
 
-function full(message: string): MirrorError<'STORAGE_FULL'> {
+function storageFullError(message: string): MirrorError<'STORAGE_FULL'> {
   return new MirrorError('STORAGE_FULL', message, { operation: 'reserve' })
 }

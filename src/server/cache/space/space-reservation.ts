@@ -10,9 +10,12 @@ export interface Step {
   readonly wanted: number
 }
 
-/** What a reservation needs of its `SpaceLedger`. All numbers are bytes. */
+/** The part of `DiskSpaceLedger` that a reservation uses. All numbers are bytes. */
 export interface ReservationLedger {
-  /** Waits until there is space for `step`, and adds it to the reservation. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
+  /**
+   * Waits until there is space for `step`, and adds it to the reservation.
+   * @throws MirrorError `STORAGE_FULL`; the reason of the signal
+   */
   grow(reservation: SpaceReservation, step: Step, signal?: AbortSignal): Promise<void>
   /** Reports changes of the reserved bytes, and of those that are not written yet. */
   change(reserved: number, unwritten: number): void
@@ -31,10 +34,10 @@ export class SpaceReservation implements Disposable {
   #expected = Number.POSITIVE_INFINITY
   #closed = false
 
-  /** Only for `SpaceLedger`. */
-  constructor(ledger: ReservationLedger, age: number) {
+  /** Only for `DiskSpaceLedger`. */
+  constructor(ledger: ReservationLedger, sequence: number) {
     this.#ledger = ledger
-    this.age = age
+    this.age = sequence
   }
 
   get bytes(): number {
@@ -51,7 +54,10 @@ export class SpaceReservation implements Disposable {
     await this.#ledger.grow(this, { least: BLOCK_BYTES, wanted: FIRST_STEP_BYTES }, signal)
   }
 
-  /** Sets the expected total. @throws MirrorError `STORAGE_FULL` if it cannot fit, even if everything else is evicted */
+  /**
+   * Sets the expected total.
+   * @throws MirrorError `STORAGE_FULL` if it cannot fit, even if everything else is evicted
+   */
   async expect(bytes: number): Promise<void> {
     this.#expected = inBlocks(bytes)
     await this.#ledger.assertPossible(this.#expected)
@@ -80,7 +86,7 @@ export class SpaceReservation implements Disposable {
     this.#written = bytes
   }
 
-  /** Only for `SpaceLedger`: adds granted bytes. */
+  /** Only for `DiskSpaceLedger`: adds granted bytes. */
   add(bytes: number): void {
     if (this.#closed) return
     this.#bytes += bytes

@@ -7,7 +7,7 @@ import { SpaceLedger } from './space-ledger.ts'
 import type { SpaceLimits } from './space-limits.ts'
 
 /** Time between two checks of the disk. Each also counts 1/256 of the blobs again, so all of them in 45 minutes. */
-const LOOK_MS = 10_000
+const DISK_POLL_MS = 10_000
 const USED_KEY = 'disk usage'
 
 /** How full the disk is, in bytes. */
@@ -30,13 +30,13 @@ export interface SpaceParts {
   readonly limits: SpaceLimits
   /** Keeps the measured disk usage for the next start: measuring a large cache takes a minute. */
   readonly memory: MetadataCache
-  /** As in `SpaceLedgerParts`. */
+  /** As in `DiskSpaceLedgerParts`. */
   readonly diskFree: () => Promise<number>
   readonly shutdown: AbortSignal
   readonly log: Log
   /** Called after every change of the stored bytes. */
   readonly onChange: () => void
-  /** As in `SpaceLedgerParts`. */
+  /** As in `DiskSpaceLedgerParts`. */
   readonly onRefused?: () => void
 }
 
@@ -70,21 +70,21 @@ export class Space {
   async watch(): Promise<void> {
     const { shutdown, memory } = this.#parts
     const { stored } = this.blobs
-    let remembered = await memory.get(USED_KEY)
-    if (typeof remembered === 'number') stored.remember(remembered)
+    let saved = await memory.get(USED_KEY)
+    if (typeof saved === 'number') stored.remember(saved)
     do {
       await this.#attempt(() => (stored.isMeasured ? stored.remeasure() : stored.measure(shutdown)))
       await this.#attempt(() => this.ledger.look())
-      if (stored.isMeasured && stored.diskBytes !== remembered) {
-        remembered = stored.diskBytes
-        await memory.set(USED_KEY, remembered)
+      if (stored.isMeasured && stored.diskBytes !== saved) {
+        saved = stored.diskBytes
+        await memory.set(USED_KEY, saved)
       }
-    } while (await sleep(LOOK_MS, true, { signal: shutdown, ref: false }).catch(() => false))
+    } while (await sleep(DISK_POLL_MS, true, { signal: shutdown, ref: false }).catch(() => false))
   }
 
-  async #attempt(look: () => Promise<void>): Promise<void> {
+  async #attempt(check: () => Promise<void>): Promise<void> {
     try {
-      await look()
+      await check()
     } catch (error) {
       this.#parts.log.warn({ err: error }, 'could not check the disk; trying again shortly')
     }

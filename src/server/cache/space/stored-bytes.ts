@@ -1,7 +1,6 @@
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { BlobStat, BlobStore } from '../../store/blob-store.ts'
 
-/** Sums over blobs. */
 export interface Sum {
   readonly blobs: number
   /** Bytes of their contents. */
@@ -10,26 +9,26 @@ export interface Sum {
   readonly diskBytes: number
 }
 
-const NOTHING: Sum = { blobs: 0, size: 0, diskBytes: 0 }
+const ZERO: Sum = { blobs: 0, size: 0, diskBytes: 0 }
 const HEX = [...'0123456789abcdef']
-/** Blobs are counted in 256 parts, by the first two digits of their digests. */
-const PARTS = HEX.flatMap((first) => HEX.map((second) => first + second))
+/** Blobs are counted in 256 shards, by the first two digits of their digests. */
+const SHARDS = HEX.flatMap((first) => HEX.map((second) => first + second))
 
 /**
- * The exact size of all stored blobs. It is counted part by part, and updated by every change that goes through `change`.
- * Changes by other programs appear at the next count. Only sums are in memory, whatever the number of blobs.
+ * Tracks the exact size of all stored blobs. They are counted shard by shard, and `change` keeps the totals up to date.
+ * Changes by other programs appear at the next count. Only totals are in memory, however many blobs there are.
  */
 export class StoredBytes {
   readonly #blobs: BlobStore
   readonly #onChange: () => void
-  readonly #parts = new Map<string, Sum>()
+  readonly #shards = new Map<string, Sum>()
   readonly #serial = new SerialByKey()
-  /** Parts that changed since their count. They are counted again, because ZFS reports the blocks of a new file late. */
-  readonly #unsettled = new Set<string>()
+  /** Shards that changed since their count. They are recounted, because ZFS reports a new file's blocks late. */
+  readonly #dirtyShards = new Set<string>()
   #next = 0
   /** The disk usage as an earlier process measured it, with all changes since; undefined if unknown. */
-  #remembered: number | undefined
-  #sum = NOTHING
+  #estimate: number | undefined
+  #sum = ZERO
 
   /** `onChange` is called synchronously after every change of the sum. */
   constructor(blobs: BlobStore, onChange: () => void) {
@@ -37,96 +36,99 @@ export class StoredBytes {
     this.#onChange = onChange
   }
 
-  /** The sum of the parts counted so far; of all parts once `isMeasured` is true. */
+  /** The total of the shards counted so far. It is complete once `isMeasured` is true. */
   get sum(): Sum {
     return this.#sum
   }
 
   get isMeasured(): boolean {
-    return this.#parts.size === PARTS.length
+    return this.#shards.size === SHARDS.length
   }
 
   /** The disk usage in bytes: measured, or based on what an earlier process measured; undefined if neither is known. */
   get diskBytes(): number | undefined {
-    return this.isMeasured ? this.#sum.diskBytes : this.#remembered
+    return this.isMeasured ? this.#sum.diskBytes : this.#estimate
   }
 
-  /** Starts from the disk usage that an earlier process has measured, until all parts are counted. */
+  /** Uses the disk usage that an earlier process measured, until all shards are counted. */
   remember(diskBytes: number): void {
-    this.#remembered = diskBytes
+    this.#estimate = diskBytes
     this.#onChange()
   }
 
-  /** Counts all parts; stops early if aborted. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Counts all shards, or stops early if aborted.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async measure(signal: AbortSignal): Promise<void> {
-    for (const part of PARTS) {
+    for (const shard of SHARDS) {
       if (signal.aborted) return
-      await this.#count(part)
+      await this.#count(shard)
     }
   }
 
-  /** Counts changed parts again, and one more part, so that each gets its turn. */
+  /** Recounts the changed shards, and one more shard in rotation. */
   async remeasure(): Promise<void> {
-    const due = new Set([...this.#unsettled, PARTS[this.#next] ?? ''])
-    this.#next = (this.#next + 1) % PARTS.length
-    for (const part of due) {
-      this.#unsettled.delete(part)
-      if (this.#parts.has(part)) await this.#count(part)
+    const due = new Set([...this.#dirtyShards, SHARDS[this.#next] ?? ''])
+    this.#next = (this.#next + 1) % SHARDS.length
+    for (const shard of due) {
+      this.#dirtyShards.delete(shard)
+      if (this.#shards.has(shard)) await this.#count(shard)
     }
   }
 
   /**
-   * Runs `action`, which may add, replace or delete this blob, and updates the sum, even if it fails. `settle` is called
-   * right before the update, in the same turn of the event loop.
-   * @throws what `action` throws; MirrorError `STORAGE_FAILED`
+   * Runs `action`, which may add, replace or delete this blob, and updates the total even if it fails. `beforeUpdate`
+   * is called just before the update, in the same event loop tick.
+   * @throws any error from `action`; MirrorError `STORAGE_FAILED`
    */
-  change<T>(digest: string, action: () => Promise<T>, settle: () => void = () => undefined): Promise<T> {
-    const part = digest.slice(0, 2)
-    return this.#serial.run(part, async () => {
+  change<T>(digest: string, action: () => Promise<T>, beforeUpdate: () => void = () => undefined): Promise<T> {
+    const shard = digest.slice(0, 2)
+    return this.#serial.run(shard, async () => {
       const before = await this.#blobs.stat(digest)
       try {
         return await action()
       } finally {
         const after = await this.#blobs.stat(digest).catch(() => 'unknown' as const)
-        settle()
-        this.#take(part, before, after)
+        beforeUpdate()
+        this.#applyChange(shard, before, after)
       }
     })
   }
 
-  #take(part: string, before: BlobStat | undefined, after: BlobStat | undefined | 'unknown'): void {
-    const counted = this.#parts.get(part)
-    if (after !== 'unknown' && this.#remembered !== undefined) {
-      this.#remembered += (after?.diskBytes ?? 0) - (before?.diskBytes ?? 0)
+  #applyChange(shard: string, before: BlobStat | undefined, after: BlobStat | undefined | 'unknown'): void {
+    const counted = this.#shards.get(shard)
+    if (after !== 'unknown' && this.#estimate !== undefined) {
+      this.#estimate += (after?.diskBytes ?? 0) - (before?.diskBytes ?? 0)
       if (counted === undefined) this.#onChange()
     }
     // The first count will include the change.
     if (counted === undefined) return
     if (after === 'unknown') {
-      this.#unsettled.add(part)
+      this.#dirtyShards.add(shard)
     } else if (before?.fingerprint !== after?.fingerprint) {
-      this.#unsettled.add(part)
-      this.#set(part, plus(minus(counted, sumOf(before)), sumOf(after)))
+      this.#dirtyShards.add(shard)
+      this.#set(shard, plus(minus(counted, sumOf(before)), sumOf(after)))
     }
   }
 
-  #count(part: string): Promise<void> {
-    return this.#serial.run(part, async () => {
-      let sum = NOTHING
-      for await (const stat of this.#blobs.list(part)) sum = plus(sum, sumOf(stat))
-      this.#set(part, sum)
+  #count(shard: string): Promise<void> {
+    return this.#serial.run(shard, async () => {
+      let sum = ZERO
+      for await (const stat of this.#blobs.list(shard)) sum = plus(sum, sumOf(stat))
+      this.#set(shard, sum)
     })
   }
 
-  #set(part: string, sum: Sum): void {
-    this.#sum = plus(minus(this.#sum, this.#parts.get(part) ?? NOTHING), sum)
-    this.#parts.set(part, sum)
+  #set(shard: string, sum: Sum): void {
+    this.#sum = plus(minus(this.#sum, this.#shards.get(shard) ?? ZERO), sum)
+    this.#shards.set(shard, sum)
     this.#onChange()
   }
 }
 
 function sumOf(stat: BlobStat | undefined): Sum {
-  return stat === undefined ? NOTHING : { blobs: 1, size: stat.size, diskBytes: stat.diskBytes }
+  return stat === undefined ? ZERO : { blobs: 1, size: stat.size, diskBytes: stat.diskBytes }
 }
 
 function plus(one: Sum, other: Sum): Sum {

@@ -26,17 +26,16 @@ export interface CachedModulesParts {
 
 /** The only way to write the records of a module version. Methods throw MirrorError `STORAGE_*`. */
 export interface LockedModule extends LockedItems {
-  /** What `recall` found when the lock was taken. */
+  /** The result of `findIncludingRemoved` when the lock was acquired. */
   readonly recalled: ModuleRecord | undefined
-  /** Hold its archive. Deletes the archives that only the previous record needed. */
+  /** The caller must hold the archive's blob. Deletes the archives that only the previous record needed. */
   save(record: ModuleRecord): Promise<void>
 }
 
 /**
- * What is recorded of module versions, with a bounded number of copies in memory.
- *
- * On disk: `modules/HOST/NAMESPACE/NAME/SYSTEM/VERSION`. When an archive is removed, its record moves to `module-pins/…`: if
- * the version is fetched again, it must be the same.
+ * Stores the records of module versions, with a bounded cache in memory.
+ * They are in `modules/HOST/NAMESPACE/NAME/SYSTEM/VERSION`. When an archive is removed, its record moves to
+ * `module-pins/…`, because the version must be identical if it is fetched again.
  */
 export class CachedModules {
   readonly #records: RecordStore
@@ -44,7 +43,7 @@ export class CachedModules {
   /** Orders reads and changes of one version, so that a copy in memory is never older than the disk. */
   readonly #locks = new SerialByKey()
   readonly #epochs = new Epochs()
-  readonly #known = new LRUCache<string, ModuleRecord>({ max: 1_000 })
+  readonly #cache = new LRUCache<string, ModuleRecord>({ max: 1_000 })
 
   constructor(parts: CachedModulesParts) {
     this.#parts = parts
@@ -54,22 +53,25 @@ export class CachedModules {
   /** The record of a cached version. @throws MirrorError `STORAGE_FAILED` */
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
     const name = formatModuleName(id)
-    const known = this.#known.get(name)
+    const known = this.#cache.get(name)
     if (known !== undefined) return known
-    return this.#locks.run(anySpelling(id), async () => {
+    return this.#locks.run(caseInsensitiveName(id), async () => {
       const record = await this.read(id)
-      if (record !== undefined) this.#known.set(name, record)
+      if (record !== undefined) this.#cache.set(name, record)
       return record
     })
   }
 
-  /** As `find`, but keeps no copy in memory: for code that reads many versions. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Like `find`, but keeps no copy in memory: for code that reads many versions.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   read(id: ModuleId): Promise<ModuleRecord | undefined> {
     return this.#read(recordKey(id))
   }
 
   /**
-   * The record of a version that is cached, or was cached before: its files may not change, even if its archive is gone.
+   * The record of a version that is or was cached. Its files must not change, even if its archive is gone.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async recall(id: ModuleId): Promise<ModuleRecord | undefined> {
@@ -77,12 +79,12 @@ export class CachedModules {
   }
 
   /**
-   * As `recall`, for an address that differs from this one only in letter case. Most registries serve one module under both.
+   * Like `findIncludingRemoved`, but ignores the case of the address, as most registries do.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async recallOtherSpelling(id: ModuleId): Promise<ModuleRecord | undefined> {
-    for (const spelled of await this.#spelledKeys(id.address)) {
-      const record = await this.#read([...spelled, id.version])
+    for (const variantKey of await this.#findCaseVariantKeys(id.address)) {
+      const record = await this.#read([...variantKey, id.version])
       if (record !== undefined) return record
     }
     return undefined
@@ -90,7 +92,7 @@ export class CachedModules {
 
   /** The addresses with records that equal this one except for letter case. @throws MirrorError `STORAGE_FAILED` */
   async spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
-    const names = (await this.#spelledKeys(address)).map((key) => key.slice(1).join('/'))
+    const names = (await this.#findCaseVariantKeys(address)).map((key) => key.slice(1).join('/'))
     return Array.from(new Set(names), (name) => parseModuleAddressText(name))
   }
 
@@ -99,7 +101,10 @@ export class CachedModules {
     return toVersions(await this.#records.children(moduleKey(address)))
   }
 
-  /** The versions of a module that `recall` finds, ascending. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * The versions of a module that are or were cached, ascending.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async recordedVersions(address: ModuleAddress): Promise<Version[]> {
     const cached = await this.#records.children(moduleKey(address))
     return toVersions(new Set([...cached, ...(await this.#records.children(formerModuleKey(address)))]))
@@ -121,26 +126,26 @@ export class CachedModules {
 
   /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
   epochOf(id: ModuleId): Epoch {
-    return this.#epochs.of(anySpelling(id))
+    return this.#epochs.of(caseInsensitiveName(id))
   }
 
-  /** Waits until no one else may write a version. `find` waits too, until the caller disposes of the result. */
+  /** Waits for exclusive write access to a version. `find` also blocks until the caller disposes of the result. */
   async lock(id: ModuleId): Promise<LockedModule> {
     const { records, inventory, holds } = this.#parts
     const name = formatModuleName(id)
-    using taking = new DisposableStack()
-    taking.use(await this.#locks.lock(anySpelling(id)))
-    let cached = this.#known.peek(name) ?? (await this.read(id))
+    using stack = new DisposableStack()
+    stack.use(await this.#locks.lock(caseInsensitiveName(id)))
+    let cached = this.#cache.peek(name) ?? (await this.read(id))
     const recalled = cached ?? (await this.#read(formerKey(id)))
-    const lock = taking.move()
+    const lock = stack.move()
     const write = (next: ModuleRecord | undefined) =>
       inventory.change(name, async () => {
         if (lock.disposed) throw new Error(`${name} is no longer locked`)
-        // If the write fails, it may have reached the disk all the same.
-        this.#known.delete(name)
+        // A failed write may still have reached the disk.
+        this.#cache.delete(name)
         if (cached && !next) await records.put(formerKey(id), { ...cached, earlier: [] })
         await (next ? records.put(recordKey(id), next) : records.delete(recordKey(id)))
-        this.#known.set(name, next)
+        this.#cache.set(name, next)
         cached = next
         return next && moduleItem(name, next)
       })
@@ -157,7 +162,7 @@ export class CachedModules {
       deleteItem: () => write(undefined),
       clear: async ({ forget }) => {
         if (!forget) return false
-        this.#epochs.end(anySpelling(id))
+        this.#epochs.end(caseInsensitiveName(id))
         await write(undefined)
         await records.delete(formerKey(id))
         return recalled !== undefined
@@ -166,7 +171,7 @@ export class CachedModules {
     }
   }
 
-  async #spelledKeys(address: ModuleAddress): Promise<RecordKey[]> {
+  async #findCaseVariantKeys(address: ModuleAddress): Promise<RecordKey[]> {
     const find = (key: RecordKey) => findSpellings(this.#records, key, { fixed: 2, fold: (name) => name.toLowerCase() })
     return [...(await find(moduleKey(address))), ...(await find(formerModuleKey(address)))]
   }
@@ -176,7 +181,7 @@ export class CachedModules {
   }
 }
 
-function anySpelling(id: ModuleId): string {
+function caseInsensitiveName(id: ModuleId): string {
   return formatModuleName(id).toLowerCase()
 }
 
@@ -184,7 +189,6 @@ function toVersions(names: Iterable<string>): Version[] {
   return sortVersions(Array.from(names, parseModuleVersion).filter((version) => version !== undefined))
 }
 
-/** Where the record of a cached version is. */
 export function recordKey({ address, version }: ModuleId): RecordKey {
   return [...moduleKey(address), version]
 }

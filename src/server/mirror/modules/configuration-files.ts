@@ -19,8 +19,8 @@ const HEADER_BYTES = 512
 export class UnreadableArchive extends Error {}
 
 /**
- * The configuration files of a module's `.tar.gz`, or those that `isWanted` selects, by path, as text. The text of a file
- * that is too large is undefined.
+ * Reads the configuration files of a module's `.tar.gz`, or the files that `isWanted` selects. Returns their text by
+ * path, or undefined for a file that is too large.
  * @throws UnreadableArchive if it is damaged, or larger than any module; MirrorError `STORAGE_FAILED`
  */
 export async function readConfigurationFiles(
@@ -49,7 +49,7 @@ export async function readConfigurationFiles(
     return files
   } catch (error) {
     signal.throwIfAborted()
-    throw explain(error)
+    throw classifyError(error)
   }
 }
 
@@ -57,8 +57,8 @@ function damaged(cause: unknown): UnreadableArchive {
   return new UnreadableArchive('its archive is damaged', { cause })
 }
 
-/** Every error of a decoder means damage. A failing disk is something else. */
-function explain(error: unknown): unknown {
+/** Every decoder error means that the archive is damaged. Disk errors are passed through. */
+function classifyError(error: unknown): unknown {
   const isStorageError = error instanceof Error && 'code' in error && error.code === 'STORAGE_FAILED'
   return error instanceof UnreadableArchive || isStorageError ? error : damaged(error)
 }

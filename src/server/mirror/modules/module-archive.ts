@@ -13,14 +13,14 @@ export interface PackingResult {
   readonly unpackedBytes: number
 }
 
-/** The packer gets pieces of one size, so that its output does not depend on how the bytes arrive. */
-const PIECE_BYTES = 64 * 1024
+/** The compressor gets chunks of a fixed size, so that its output does not depend on how the bytes arrive. */
+const CHUNK_BYTES = 64 * 1024
 
 /**
- * Packs the files of a module as `.tar.gz` into `blob`. Equal files give equal bytes on every machine: the tar is sorted,
- * without times and owners, and has only the modes 644 and 755. The packer is plain JavaScript in one fixed version, because
- * the output of zlib depends on its build and on the CPU (ADR 8).
- * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what reading the tree throws
+ * Packs a module's files into `blob` as a `.tar.gz` that is reproducible on every machine. The tar is sorted, has no
+ * times or owners, and uses only modes 644 and 755. The compressor is a pinned JavaScript library, because zlib's
+ * output depends on its build and on the CPU (ADR 8).
+ * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from reading the tree
  */
 export async function packModule(
   tree: Pick<ModuleTree, 'files'>,
@@ -37,9 +37,9 @@ export async function packModule(
   const flush = async (): Promise<void> => {
     for (const bytes of packed.splice(0)) await blob.append(bytes)
   }
-  for await (const piece of inPieces(tar as AsyncIterable<Uint8Array>)) {
-    hash.update(piece)
-    gzip.push(piece)
+  for await (const chunk of toFixedSizeChunks(tar as AsyncIterable<Uint8Array>)) {
+    hash.update(chunk)
+    gzip.push(chunk)
     await flush()
     // Lets other requests run, even if reads and writes never had to wait.
     await setImmediate()
@@ -60,20 +60,20 @@ async function feed(tar: Pack, files: ModuleTree['files'], signal: AbortSignal):
   return total
 }
 
-async function* inPieces(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let piece = new Uint8Array(PIECE_BYTES)
+async function* toFixedSizeChunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let chunk = new Uint8Array(CHUNK_BYTES)
   let filled = 0
   for await (const bytes of source) {
     for (let start = 0; start < bytes.length; ) {
-      const taken = bytes.subarray(start, start + PIECE_BYTES - filled)
-      piece.set(taken, filled)
+      const taken = bytes.subarray(start, start + CHUNK_BYTES - filled)
+      chunk.set(taken, filled)
       filled += taken.length
       start += taken.length
-      if (filled < PIECE_BYTES) continue
-      yield piece
-      piece = new Uint8Array(PIECE_BYTES)
+      if (filled < CHUNK_BYTES) continue
+      yield chunk
+      chunk = new Uint8Array(CHUNK_BYTES)
       filled = 0
     }
   }
-  if (filled > 0) yield piece.subarray(0, filled)
+  if (filled > 0) yield chunk.subarray(0, filled)
 }

@@ -16,10 +16,10 @@ import type { FleetModules, OriginFetch } from './module-fleet.ts'
 import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
 import { SourceChecks, type SourceChecksParts } from './source-checks.ts'
 
-/** How long clients that were told to come back get the failure of the fetch. After that, the next one starts a new fetch. */
-const FAILURE_MS = 10_000
+/** How long a failed fetch is reported to clients that were told to retry. Later requests start a new fetch. */
+const FAILURE_TTL_MS = 10_000
 /** An archive that is evicted before it can be opened is fetched again, up to this many times. */
-const MAX_OPENINGS = 3
+const MAX_OPEN_ATTEMPTS = 3
 
 export interface ModuleArchivesParts extends SourceChecksParts {
   readonly cachedModules: CachedModules
@@ -31,14 +31,14 @@ export interface ModuleArchivesParts extends SourceChecksParts {
 export interface ModulePointer {
   /** Directory in the archive; empty for the root. */
   readonly subfolder: string
-  /** Of the archive; undefined while it is being fetched. */
+  /** The archive's digest, or undefined while it is being fetched. */
   readonly digest: Sha256 | undefined
 }
 
 /** What is known of a module while it is being fetched. */
 interface FetchProgress {
   subfolder?: string
-  /** As `OriginFetch.requestedAt`. */
+  /** See `ModuleOriginFetch.requestedAt`. */
   requestedAt: number
   /** Resolves if the fetch has to wait for the bucket of a fleet. */
   readonly delayed: PromiseWithResolvers<void>
@@ -70,9 +70,9 @@ export class ModuleArchives {
   readonly #parts: ModuleArchivesParts
   readonly #fetches: SingleFlight<ModuleRecord, FetchProgress>
   readonly #checks: SourceChecks
-  /** Failures that clients have not been told yet. */
-  readonly #untold = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
-  /** Why the last fetch failed, for `remembered`. */
+  /** Failures that happened after the client had stopped waiting. */
+  readonly #unreportedFailures = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
+  /** Why the last fetch failed, for `getFetchStatus`. */
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
   constructor(parts: ModuleArchivesParts) {
@@ -85,33 +85,32 @@ export class ModuleArchives {
   }
 
   /**
-   * The current state of a module version, whose archive is cached when this returns. A fetch that takes longer than the
-   * caller can wait continues.
-   * @throws MirrorError `MODULE_PENDING` in that case; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
+   * Caches a module version and returns its current state. The fetch continues after the caller's deadline.
+   * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
   async get(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
     const found = await this.#getOrJoin(id, call)
     if ('value' in found) return found
-    throw pending(id)
+    throw pendingError(id)
   }
 
-  /** As `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
+  /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
   async getShared(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
     await untilAborted(this.#parts.fleet.publish(id), call.leaving)
     return await this.get(id, call)
   }
 
   /**
-   * Where clients get a module version. They wait only seconds for that, but minutes for an archive. So if a fetch takes
-   * longer than the caller can wait, the result has no digest yet, and `openLatest` waits for the archive.
-   * @throws MirrorError `MODULE_PENDING` if the origin has not even said in time where the files are; as `get`
+   * Returns the download location of a module version. Clients wait only seconds for a location, but minutes for an
+   * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
+   * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
    */
   async locate(id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
     const found = await this.#getOrJoin(id, call, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
-    if (subfolder === undefined) throw pending(id)
+    if (subfolder === undefined) throw pendingError(id)
     return { value: { subfolder, digest: undefined }, outcome: found.outcome }
   }
 
@@ -123,9 +122,9 @@ export class ModuleArchives {
   }
 
   /**
-   * Opens an archive by its digest; the caller disposes of it. One that was lost or evicted is fetched again, if it comes
-   * out the same.
-   * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; as `get`
+   * Opens an archive by its digest. The caller disposes of it. A lost or evicted archive is fetched again, and must be
+   * identical.
+   * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
   async open(id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
     const { cachedModules, blobs, fleet } = this.#parts
@@ -140,12 +139,18 @@ export class ModuleArchives {
     return await this.#openLatest(id, call, digest)
   }
 
-  /** Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it. @throws MirrorError as `get` */
+  /**
+   * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
+   * @throws the same errors as `get`
+   */
   async openLatest(id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
     return await this.#openLatest(id, call)
   }
 
-  /** What `open` would give, without opening or fetching anything. @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED` */
+  /**
+   * Returns an archive's digest and size without opening or fetching it.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
+   */
   async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
     const own = await this.#parts.cachedModules.recall(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
@@ -155,9 +160,8 @@ export class ModuleArchives {
   }
 
   /**
-   * What the origin offers now for a cached version, for an operator. With `replace`, its files may change. `before` is the
-   * record as it was.
-   * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; as `ModuleFetches.review`
+   * Fetches a cached version again, for an operator. With `replace`, its files may change. `before` is the old record.
+   * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; any error from `ModuleFetcher.refetch`
    */
   async review(
     id: ModuleId,
@@ -169,13 +173,13 @@ export class ModuleArchives {
     const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
       const record = await this.#parts.fetches.review(id, before, { ...options, abandoned })
       this.#checks.confirm(id)
-      this.#untold.delete(name)
+      this.#unreportedFailures.delete(name)
       return record
     })
     return { before, record: await done }
   }
 
-  /** What is kept in memory of a version, without querying the origin. */
+  /** Does not query the origin. */
   remembered(id: ModuleId): RememberedModule {
     const name = formatModuleName(id)
     return {
@@ -204,14 +208,20 @@ export class ModuleArchives {
       return await this.#checks.current(id, cached, call)
     }
     if (!sources.canFetch(id.address.hostname)) throw notCached(name)
-    const failure = this.#untold.get(name)
-    if (failure !== undefined && isYoung(this.#parts.now() - failure.at, FAILURE_MS)) throw failure.error
+    const failure = this.#unreportedFailures.get(name)
+    if (failure !== undefined && isYoung(this.#parts.now() - failure.at, FAILURE_TTL_MS)) throw failure.error
     const { done, joined, progress } = this.#fetches.run(
       name,
-      (known, abandoned) => {
-        const onLocated = (subfolder: string): void => void Object.assign(known, { subfolder })
-        const requestedAt = (): number => known.requestedAt
-        return this.#fetch(id, { hops: call.hops, abandoned, onLocated, onDelayed: known.delayed.resolve, requestedAt })
+      (fetchProgress, abandoned) => {
+        const onLocated = (subfolder: string): void => void Object.assign(fetchProgress, { subfolder })
+        const requestedAt = (): number => fetchProgress.requestedAt
+        return this.#fetch(id, {
+          hops: call.hops,
+          abandoned,
+          onLocated,
+          onDelayed: fetchProgress.delayed.resolve,
+          requestedAt,
+        })
       },
       call.leaving,
     )
@@ -221,7 +231,8 @@ export class ModuleArchives {
     if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
       done.catch((error: unknown) => {
         // A purge stops only the requests that came before it.
-        if (!isMirrorError(error) || !error.is('ITEM_PURGED')) this.#untold.set(name, { at: this.#parts.now(), error })
+        if (!isMirrorError(error) || !error.is('ITEM_PURGED'))
+          this.#unreportedFailures.set(name, { at: this.#parts.now(), error })
       })
       return { progress: progress(), outcome }
     }
@@ -230,7 +241,7 @@ export class ModuleArchives {
 
   /** With `expected`, only the archive with this digest. */
   async #openLatest(id: ModuleId, call: Call, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
-    for (let tries = 0; tries < MAX_OPENINGS; tries++) {
+    for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await this.get(id, call)
       const { digest } = result.value
       if (expected !== undefined && digest !== expected) break
@@ -261,7 +272,7 @@ function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
   return statesOf(record).some((state) => state.digest === digest)
 }
 
-function pending(id: ModuleId): MirrorError<'MODULE_PENDING'> {
+function pendingError(id: ModuleId): MirrorError<'MODULE_PENDING'> {
   const message = `${formatModuleName(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
   return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
 }

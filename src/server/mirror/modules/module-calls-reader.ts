@@ -45,7 +45,7 @@ export class ModuleCallsReader {
   }
 
   /**
-   * Unpacks the configuration files of a module into memory. Null if its archive cannot be read; undefined if it is not cached.
+   * Unpacks a module's configuration files into memory. Null if the archive is unreadable, undefined if not cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async open({ address, version, state }: ModuleRecord): Promise<ModuleFiles | null | undefined> {
@@ -73,12 +73,15 @@ export class ModuleCallsReader {
     return await this.#reading.run(`${digest} ${subfolder}`, () => this.#load(record)).done
   }
 
-  /** As `read`, for the configuration files of a version that is not cached. Records nothing. */
+  /** Like `read`, for the configuration files of a version that is not cached. Records nothing. */
   summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleCalls> {
     return this.#summarize(toModuleFiles(texts, formatModuleName(id), ''))
   }
 
-  /** Deletes the records for an archive. Earlier versions also wrote `tofu-calls`. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Deletes the records for an archive. Earlier versions also wrote `tofu-calls`.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async forget(digest: Sha256): Promise<void> {
     this.#known.delete(digest)
     for (const kind of ['calls', 'tofu-calls']) await this.#parts.records.delete([kind, digest])

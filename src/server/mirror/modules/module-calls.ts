@@ -6,17 +6,17 @@ import { formatModuleSource, parseModuleSource } from '../../../terraform/protoc
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 
 /** `source` has the host, as in `registry.terraform.io/a/b/c//sub`. `version` is the constraint as written. */
-const called = z.object({ source: z.string(), version: z.string().nullable() })
-type Called = z.infer<typeof called>
+const dependencySchema = z.object({ source: z.string(), version: z.string().nullable() })
+type Dependency = z.infer<typeof dependencySchema>
 
 const ModuleCalls = z.object({
-  modules: z.array(called),
+  modules: z.array(dependencySchema),
   /** Sources that no registry serves, without query and credentials. */
   otherSources: z.array(z.string()),
-  providers: z.array(called),
+  providers: z.array(dependencySchema),
 })
 
-/** What the files of a module call, for display. The lists are sorted and have no duplicates. */
+/** The modules and providers that a module depends on, for display. The lists are sorted and have no duplicates. */
 export type ModuleCalls = z.infer<typeof ModuleCalls>
 
 /** The calls of the module in `subfolder` of an archive; null if the archive could not be read. */
@@ -29,9 +29,9 @@ export const CurrentCallsRecord = z.object({
 /** Format 1 is valid but never used: its reader missed calls, so the archive is read again. */
 export const CallsRecord = z.union([CurrentCallsRecord, z.object({ format: z.literal(1) })])
 
-/** Sums up the needs of several directories, each of which can be called on its own. */
+/** Combines the requirements of several directories, each of which can be called on its own. */
 export function summarizeCalls(entries: readonly Needs[]): ModuleCalls {
-  const modules: Called[] = []
+  const modules: Dependency[] = []
   const otherSources = new Set<string>()
   for (const { source, version } of entries.flatMap(({ calls }) => calls)) {
     const address = findRegistrySource(source)
@@ -42,9 +42,9 @@ export function summarizeCalls(entries: readonly Needs[]): ModuleCalls {
   const providers = entries.flatMap((needs) =>
     Array.from(
       Map.groupBy(needs.providers, ({ source }) => formatProviderAddress(source)),
-      ([source, alike]) => ({
+      ([source, group]) => ({
         source,
-        version: [...new Set(alike.flatMap(({ constraint }) => constraint ?? []))].join(', ') || null,
+        version: [...new Set(group.flatMap(({ constraint }) => constraint ?? []))].join(', ') || null,
       }),
     ),
   )
@@ -70,8 +70,8 @@ function findRegistrySource(text: string): string | undefined {
   }
 }
 
-function distinct(calls: readonly Called[]): Called[] {
-  const name = ({ source, version }: Called): string => `${source} ${version ?? ''}`
+function distinct(calls: readonly Dependency[]): Dependency[] {
+  const name = ({ source, version }: Dependency): string => `${source} ${version ?? ''}`
   const byName = new Map(calls.map((call) => [name(call), call]))
   return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, call]) => call)
 }

@@ -35,7 +35,7 @@ export function assertUnchanged(id: ModuleId, cached: ModuleState, offered: Offe
   })
 }
 
-/** The same for an operator, who may accept the change. */
+/** The error that reports a changed module to an operator, who can accept the change. */
 export function acceptRequired(id: ModuleId, cached: ModuleState, offered: Offered): MirrorError<'ACCEPT_REQUIRED'> {
   const message = `${describeChange(id, cached, offered)}; the cached files stay, unless you accept the change`
   return new MirrorError('ACCEPT_REQUIRED', message, {

@@ -20,17 +20,17 @@ import type { ModuleLists } from './module-lists.ts'
 import { type ModuleRecord, statesOf } from './module-record.ts'
 import type { ModuleRecorder, PackedArchive, RecordedChange } from './module-recorder.ts'
 
-/** How long all files of a module may take: a repository with a long history takes minutes. */
-const FILES_MS = 15 * 60_000
+/** The timeout for downloading a module. A repository with a long history takes minutes. */
+const DOWNLOAD_TIMEOUT_MS = 15 * 60_000
 /** Modules of one origin that are fetched at the same time. Each may run git, or a thread that unpacks. */
-const MAX_AT_ONCE = 8
+const MAX_FETCHES_PER_ORIGIN = 8
 
 export interface FetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   /** Fires when no one wants the module any more. */
   readonly abandoned: AbortSignal
-  /** Called with the directory in the archive as soon as the origin has said where the files are. */
+  /** Called with the directory in the archive as soon as the origin has returned the module's source. */
   readonly onLocated?: (subfolder: string) => void
   /** Called after that if the rest has to wait for the bucket of a fleet. */
   readonly onDelayed?: () => void
@@ -47,11 +47,11 @@ export interface ModuleFetchesParts {
   readonly observer: MirrorObserver
   readonly now: () => number
   readonly log: Log
-  /** How long all files of a module may take. Default 15 minutes. */
+  /** The timeout for downloading a module. Default 15 minutes. */
   readonly filesMs?: number
 }
 
-/** Fetches modules from their origins: location, files, one archive, record. The blob is stored first, the record last. */
+/** Locates a module at its origin, downloads and packs it, stores the blob, and finally writes the record. */
 export class ModuleFetches {
   readonly #parts: ModuleFetchesParts
   /** Tags that were found to point to another commit. */
@@ -63,8 +63,8 @@ export class ModuleFetches {
   }
 
   /**
-   * Fetches a version that is not cached. If it was cached before, in any spelling, it must come out the same.
-   * @throws MirrorError as `ModuleArchives.get`, except `MODULE_PENDING`
+   * Fetches a version that is not cached. If it was cached before, in any letter case, it must be identical.
+   * @throws the same errors as `ModuleArchiveCache.get`, except `MODULE_PENDING`
    */
   async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
     const { fleet } = this.#parts
@@ -76,7 +76,7 @@ export class ModuleFetches {
     )
   }
 
-  /** As `OriginFetch.locate`. */
+  /** See `ModuleOriginFetch.locate`. */
   async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
     const { cachedModules, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCached(formatModuleName(id))
@@ -85,20 +85,20 @@ export class ModuleFetches {
     const { spelling } = await lists.getVersion(id, call)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
-    request.onLocated?.(servedSubfolder(location))
+    request.onLocated?.(getServedSubdirectory(location))
     return async (first) => {
       const own = await cachedModules.recall(id)
       const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
       const pinned = earlier ?? (await cachedModules.recallOtherSpelling(id))
-      const judge = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
-      await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge }))
-      return await this.#keep(id, packed, { spelling, tieOrder, before: earlier, earlier: statesOf(earlier) })
+      const checkContent = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
+      await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
+      return await this.#record(id, packed, { spelling, tieOrder, before: earlier, earlier: statesOf(earlier) })
     }
   }
 
   /**
-   * Checks whether the source of a cached version points to another commit now. A branch may: its new state is fetched. A tag
-   * must not: that is reported, and the cached commit stays.
+   * Checks whether a cached version's source now points to another commit. A moved branch is fetched. A moved tag is
+   * reported, and the cached commit stays.
    * @throws MirrorError `UPSTREAM_*`, `MODULE_*`, `STORAGE_*`
    */
   async follow(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
@@ -106,33 +106,35 @@ export class ModuleFetches {
     if (revision.kind === 'archive') return cached
     const location = await this.#locate(id, cached.spelling, request)
     const { source } = location
-    const current = await this.#within(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+    const current = await this.#withTimeout(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).currentCommit(location, upstreamRequest),
     )
-    const now = current ?? (source.kind === 'git' ? source.ref : undefined)
+    const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
     // A source may name a commit by the first digits of its id.
-    if (now === undefined || revision.commit.startsWith(now)) return cached
+    if (offeredCommit === undefined || revision.commit.startsWith(offeredCommit)) return cached
     if (revision.moving) {
-      await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge: acceptAll }))
-      return await this.#keep(id, packed, { spelling: cached.spelling, before: cached, earlier: statesOf(cached) })
+      await using packed = await this.#withOriginLimit(id, () =>
+        this.#pack(id, location, { request, checkContent: acceptAll }),
+      )
+      return await this.#record(id, packed, { spelling: cached.spelling, before: cached, earlier: statesOf(cached) })
     }
-    this.#moved.set(formatModuleName(id), { at: this.#parts.now(), offered: now })
+    this.#moved.set(formatModuleName(id), { at: this.#parts.now(), offered: offeredCommit })
     this.#parts.observer.releaseChanged(formatModuleName(id))
-    const facts = {
+    const fields = {
       module: formatModuleName(id),
       held: revision.commit,
-      offered: now,
+      offered: offeredCommit,
       heldSource: cachedSource,
       source: describeSource(location),
     }
-    this.#parts.log.error(facts, 'the tag of a module was moved at its origin; the cached commit stays')
+    this.#parts.log.error(fields, 'the tag of a module was moved at its origin; the cached commit stays')
     return cached
   }
 
   /**
-   * Fetches a cached version again, for an operator. With `replace`, its files may change; the record then refers to the new
-   * ones alone.
-   * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; as `fetch`
+   * Fetches a cached version again, for an operator. With `replace`, its files may change, and the record then refers
+   * only to the new files.
+   * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; any error from `fetch`
    */
   async review(
     id: ModuleId,
@@ -144,31 +146,31 @@ export class ModuleFetches {
     const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
     const { spelling } = await lists.getVersion(id, call)
     const location = await this.#locate(id, spelling, request)
-    const judge = (offered: Offered): void => {
+    const checkContent = (offered: Offered): void => {
       if (!replace && isChanged(cached.state, offered)) throw acceptRequired(id, cached.state, offered)
     }
-    await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge }))
+    await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
     const { state } = packed
     const sameFiles = state.tarDigest === cached.state.tarDigest
     if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
     const moving = cached.state.revision.kind === 'commit' && cached.state.revision.moving
-    return await this.#keep(id, packed, { spelling, before: cached, earlier: moving ? statesOf(cached) : [] })
+    return await this.#record(id, packed, { spelling, before: cached, earlier: moving ? statesOf(cached) : [] })
   }
 
-  /** The commit that the tag of a cached version was last found to point to, if it was moved. Does not query the origin. */
+  /** The last seen commit of a cached version's tag, if the tag was moved. Does not query the origin. */
   movedTag(id: ModuleId): { readonly at: number; readonly offered: string } | undefined {
     return this.#moved.peek(formatModuleName(id))
   }
 
   async #locate(id: ModuleId, spelling: string, request: FetchRequest): Promise<ModuleLocation> {
-    return await this.#within(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+    return await this.#withTimeout(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).locate(id.address, spelling, upstreamRequest),
     )
   }
 
   /** The limit is for each origin, so that one that hangs does not delay the modules of others. */
-  #inTurn<T>({ address: { hostname } }: ModuleId, work: () => Promise<T>): Promise<T> {
-    const limit = this.#limits.get(hostname) ?? new ConcurrencyLimit(MAX_AT_ONCE)
+  #withOriginLimit<T>({ address: { hostname } }: ModuleId, work: () => Promise<T>): Promise<T> {
+    const limit = this.#limits.get(hostname) ?? new ConcurrencyLimit(MAX_FETCHES_PER_ORIGIN)
     this.#limits.set(hostname, limit)
     return limit.run(work)
   }
@@ -176,21 +178,25 @@ export class ModuleFetches {
   async #pack(
     id: ModuleId,
     location: ModuleLocation,
-    { request, judge }: { request: FetchRequest; judge: Judge },
+    { request, checkContent }: { request: FetchRequest; checkContent: Judge },
   ): Promise<PackedArchive> {
-    const { filesMs = FILES_MS, recorder, observer, log } = this.#parts
+    const { filesMs = DOWNLOAD_TIMEOUT_MS, recorder, observer, log } = this.#parts
     const source = describeSource(location)
     observer.downloading(1)
-    const packed = await this.#within(filesMs, { id, request }, ({ signal, hops }) => {
+    const packed = await this.#withTimeout(filesMs, { id, request }, ({ signal, hops }) => {
       const open = () => this.#upstream(id).open(location, { signal, hops })
-      return recorder.pack(id, { open, source, subfolder: servedSubfolder(location) }, { judge, signal })
+      return recorder.pack(
+        id,
+        { open, source, subfolder: getServedSubdirectory(location) },
+        { judge: checkContent, signal },
+      )
     }).finally(() => observer.downloading(-1))
     const { revision, digest, size, files } = packed.state
     log.info({ module: formatModuleName(id), source, revision, digest, size, files }, 'fetched a module')
     return packed
   }
 
-  async #keep(id: ModuleId, packed: PackedArchive, change: RecordedChange): Promise<ModuleRecord> {
+  async #record(id: ModuleId, packed: PackedArchive, change: RecordedChange): Promise<ModuleRecord> {
     const record = await this.#parts.recorder.keep(id, packed, change)
     this.#moved.delete(formatModuleName(id))
     return record
@@ -202,8 +208,8 @@ export class ModuleFetches {
     return upstream
   }
 
-  /** Runs work with a time limit. @throws MirrorError `UPSTREAM_TIMEOUT` when it is over */
-  async #within<T>(
+  /** @throws MirrorError `UPSTREAM_TIMEOUT` */
+  async #withTimeout<T>(
     ms: number,
     { id, request: { hops, abandoned } }: { id: ModuleId; request: FetchRequest },
     work: (request: UpstreamRequest) => Promise<T>,
@@ -227,6 +233,6 @@ function describeSource({ source }: ModuleLocation): string {
 }
 
 /** The single top directory that `*` stands for is removed when the archive is made. */
-function servedSubfolder({ source }: ModuleLocation): string {
+function getServedSubdirectory({ source }: ModuleLocation): string {
   return source.subfolder.replace(/^\*(?:\/|$)/, '')
 }

@@ -15,7 +15,7 @@ export interface OriginFetch {
   readonly locate: () => Promise<(first?: ModuleRecord) => Promise<ModuleRecord>>
 }
 
-/** A new record, the one that it was checked against, and `PackedArchive.assertWanted`. */
+/** A new record, the one that it was checked against, and `PackedModuleArchive.assertWanted`. */
 export interface ModuleOffer {
   readonly record: ModuleRecord
   readonly before: ModuleRecord | undefined
@@ -23,11 +23,14 @@ export interface ModuleOffer {
 }
 
 /**
- * What the use cases of modules need from the other replicas. `server/fleet` and `SINGLE_MIRROR` implement it.
- * Methods that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
+ * What the use cases of modules need from the other replicas. `server/fleet` and `NO_OP_FLEET` implement it. Methods
+ * that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 export interface FleetModules {
-  /** Caches a version from the bucket. If it is not there, one replica fetches it from the origin. Also throws what that throws. */
+  /**
+   * Caches a version from the bucket. If it is not there, one replica fetches it from the origin, and errors from that
+   * fetch are thrown too.
+   */
   fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
   /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
   keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>

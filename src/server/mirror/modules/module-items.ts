@@ -54,12 +54,12 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
       if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
       for (const version of await this.#cachedModules.cachedVersions(address)) {
         const name = formatModuleName({ address, version })
-        if (name.startsWith(prefix)) yield { name, files: () => this.#filesOf(name, { address, version }) }
+        if (name.startsWith(prefix)) yield { name, files: () => this.#listFiles(name, { address, version }) }
       }
     }
   }
 
-  async #filesOf(name: string, { address, version }: ModuleId): Promise<CachedFile[]> {
+  async #listFiles(name: string, { address, version }: ModuleId): Promise<CachedFile[]> {
     const record = await this.#cachedModules.read({ address, version })
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const

@@ -29,7 +29,7 @@ export interface ModuleListsParts extends OriginListsParts {
   readonly fleet: FleetVersions<ModuleAddress, CachedVersion>
 }
 
-/** Which versions of a module there are: the list of the origin, joined with what is cached. */
+/** Lists the versions of a module: the origin's list, merged with the cached versions. */
 export class ModuleLists {
   readonly #cachedModules: CachedModules
   readonly #sources: Sources
@@ -63,7 +63,10 @@ export class ModuleLists {
     return { ...result, value: result.value.versions }
   }
 
-  /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
+  /**
+   * The same versions, with the source that the origin names.
+   * @throws the same errors as `list`
+   */
   async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
@@ -92,13 +95,13 @@ export class ModuleLists {
 
   /**
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
-   * @throws MirrorError as `OriginLists.getVersion`
+   * @throws the same errors as `VersionListCache.getVersion`
    */
   getVersion({ address, version }: ModuleId, call: Call): Promise<ListedModuleVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
-  /** As `CachedModules.spellings`. */
+  /** See `ModuleStore.listCaseVariants`. */
   spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
     return this.#cachedModules.spellings(address)
   }
@@ -109,12 +112,15 @@ export class ModuleLists {
     return tied.length > 1 ? tied : undefined
   }
 
-  /** The list as the origin gives it now. @throws MirrorError as `OriginLists.fetch` */
+  /**
+   * The list as the origin gives it now.
+   * @throws the same errors as `VersionListCache.fetch`
+   */
   fetch(address: ModuleAddress, call: Call): Promise<ModuleVersions> {
     return this.#lists.fetch(address, call)
   }
 
-  /** What is remembered about the origin's list, without querying the origin. */
+  /** The cached state of the origin's list. Does not query the origin. */
   remembered(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
     return this.#lists.remembered(address)
   }
@@ -161,7 +167,7 @@ function sortKeepingTies(versions: Iterable<Version>): Version[] {
   )
 }
 
-const storedModuleVersions = z.object({
+const storedModuleVersionsSchema = z.object({
   versions: z.array(z.object({ version: moduleVersion, spelling: z.string(), publishedAt: z.number().optional() })),
   source: z.string().optional(),
   problems: z.array(z.string()),
@@ -169,5 +175,5 @@ const storedModuleVersions = z.object({
 
 /** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
 function parseStoredModuleVersions(stored: unknown): ModuleVersions | undefined {
-  return storedModuleVersions.safeParse(stored).data
+  return storedModuleVersionsSchema.safeParse(stored).data
 }

@@ -2,13 +2,13 @@ import { z } from 'zod'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { moduleVersion, sha256 } from '../../cache/stored-record.ts'
 
-const revision = z.discriminatedUnion('kind', [
+const revisionSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('commit'), commit: z.string(), moving: z.boolean() }),
   z.object({ kind: z.literal('archive'), digest: z.string() }),
 ])
 
 /** One state of a module version's files. */
-const moduleState = z.object({
+const moduleStateSchema = z.object({
   /** The blob that clients get: a `.tar.gz`. */
   digest: sha256,
   size: z.number().int().nonnegative(),
@@ -18,7 +18,7 @@ const moduleState = z.object({
   files: z.number().int().positive(),
   /** Where the files came from, without query and credentials. */
   source: z.string(),
-  revision,
+  revision: revisionSchema,
   /** The directory of the module inside the archive; empty for the root. */
   subfolder: z.string(),
   cachedAt: z.string(),
@@ -26,12 +26,9 @@ const moduleState = z.object({
   fetchedAt: z.string().optional(),
 })
 /** One state of a module version's files, and where it came from. */
-export type ModuleState = z.infer<typeof moduleState>
+export type ModuleState = z.infer<typeof moduleStateSchema>
 
-/**
- * A cached module version. Its state stays as it was first cached; only a branch may bring newer ones. Written after the
- * blob.
- */
+/** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
   format: z.literal(1),
   address: z.string(),
@@ -39,13 +36,13 @@ export const ModuleRecord = z.object({
   /** The version as the origin writes it. */
   spelling: z.string(),
   /**
-   * The origin's order of this version and all others with its precedence, at the time of the fetch. Clients install the
-   * first of them, so lists need this order when the origin cannot be queried. Missing if there were no others.
+   * The origin's order of all versions with the same precedence as this one, at the time of the fetch. Clients install
+   * the first of them, so lists need this order when the origin is unavailable. Missing if there was no tie.
    */
   tieOrder: z.array(moduleVersion).optional(),
-  state: moduleState,
+  state: moduleStateSchema,
   /** Earlier states of a branch, the newest first: clients may still request them. */
-  earlier: z.array(moduleState),
+  earlier: z.array(moduleStateSchema),
 })
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 

@@ -32,7 +32,7 @@ export interface ModuleFiles extends Pick<ModuleState, 'source' | 'subfolder'> {
   readonly open: () => Promise<ModuleTree>
 }
 
-/** An archive whose blob is held. The caller disposes of it after `keep`. */
+/** An archive whose blob is held. The caller disposes of it after `record`. */
 export interface PackedArchive extends AsyncDisposable {
   readonly state: ModuleState
   /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
@@ -58,7 +58,10 @@ export class ModuleRecorder {
     this.#parts = parts
   }
 
-  /** Packs the files into a blob. @throws MirrorError `MODULE_INVALID`, `STORAGE_*`; what `open` and `judge` throw */
+  /**
+   * Packs the files into a blob.
+   * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`; any error from `open` or `checkContent`
+   */
   async pack(
     id: ModuleId,
     { open, source, subfolder }: ModuleFiles,
@@ -99,7 +102,7 @@ export class ModuleRecorder {
   }
 
   /**
-   * Writes the record. If the record has changed since `before`, an operator has replaced it meanwhile, and it stays.
+   * Writes the record, unless an operator has replaced it since `before`.
    * @throws MirrorError `ITEM_PURGED`, `RELEASE_CHANGED`, `STORAGE_*`
    */
   async keep(
@@ -140,9 +143,9 @@ function assertDirectory(id: ModuleId, { files }: ModuleTree, subfolder: string)
 }
 
 /**
- * Adds a copy of the module's directory under the name that clients look for, if that differs: `my%20dir` beside `my dir`.
- * Parent directories with such names are copied whole, so that relative paths in the module keep working. The result is
- * sorted, and applying this twice changes nothing: an import packs the files again.
+ * Adds a copy of the module's directory under the escaped name that clients look for: `my%20dir` next to `my dir`.
+ * Parent directories with such names are copied whole, so that relative paths keep working. The result is sorted. The
+ * function is idempotent, because an import packs the files again.
  */
 function withEscapedCopy(files: ModuleTree['files'], subfolder: string): ModuleTree['files'] {
   const names = subfolder.split('/')

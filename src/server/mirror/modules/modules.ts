@@ -23,8 +23,8 @@ export interface ModulesParts {
 }
 
 /**
- * What clients can do with modules. This is the only class that knows the caller: each method first checks that the
- * caller may see the version, and throws as `ifVisible` if not. The classes behind it serve all callers alike.
+ * The module operations for clients. This is the only class that knows the caller. Each method first checks that the
+ * caller may see the version, and otherwise throws like `runIfVisible`. The underlying classes treat all callers alike.
  */
 export class Modules {
   readonly #parts: ModulesParts
@@ -33,7 +33,10 @@ export class Modules {
     this.#parts = parts
   }
 
-  /** The versions that a client may choose. @throws MirrorError as `ModuleLists.list` */
+  /**
+   * The versions that a client may choose.
+   * @throws the same errors as `ModuleVersionLists.list`
+   */
   async listVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.list(address, call),
@@ -47,7 +50,10 @@ export class Modules {
     return this.#parts.lists.spellings(address)
   }
 
-  /** The same versions, with the source that the origin names. @throws MirrorError as `ModuleLists.list` */
+  /**
+   * The same versions, with the source that the origin names.
+   * @throws the same errors as `ModuleVersionLists.list`
+   */
   async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
@@ -56,14 +62,20 @@ export class Modules {
     })
   }
 
-  /** The archive of a module version, which is cached, also in a fleet's bucket, when this returns. @throws MirrorError as `ModuleArchives.get` */
+  /**
+   * Caches a module version, also in a fleet's bucket, and returns its state.
+   * @throws the same errors as `ModuleArchiveCache.get`
+   */
   async get(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.getShared(id, call))
     this.#parts.usage.touch(formatModuleName(id), 0)
     return result
   }
 
-  /** Where clients get a module version. @throws MirrorError as `ModuleArchives.locate` */
+  /**
+   * Where clients get a module version.
+   * @throws the same errors as `ModuleArchiveCache.locate`
+   */
   async locate(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.locate(id, call))
     // The client fetches the archive next, so it counts as used.
@@ -71,12 +83,18 @@ export class Modules {
     return result
   }
 
-  /** The record of a version if it is cached. @throws MirrorError as `ModuleArchives.find` */
+  /**
+   * The record of a version if it is cached.
+   * @throws the same errors as `ModuleArchiveCache.find`
+   */
   async find(view: View, id: ModuleId): Promise<ModuleRecord | undefined> {
-    return await findVisible(view, itemOf(id), () => this.#parts.archives.find(id))
+    return await findVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
-  /** Opens an archive by its digest. The caller disposes of it. @throws MirrorError as `ModuleArchives.open` */
+  /**
+   * Opens an archive by its digest. The caller disposes of it.
+   * @throws the same errors as `ModuleArchiveCache.open`
+   */
   async openArchive(view: View, id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, digest, call))
     this.#parts.usage.touch(formatModuleName(id))
@@ -84,9 +102,8 @@ export class Modules {
   }
 
   /**
-   * Opens the archive of the current state, for clients that were told a location without a digest. The caller disposes of
-   * it.
-   * @throws MirrorError as `ModuleArchives.openLatest`
+   * Opens the current archive, for clients that received a location without a digest. The caller disposes of it.
+   * @throws the same errors as `ModuleArchiveCache.openLatest`
    */
   async openLatestArchive(view: View, id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.openLatest(id, call))
@@ -94,7 +111,10 @@ export class Modules {
     return result
   }
 
-  /** What `openArchive` would give, without opening it. @throws MirrorError as `ModuleArchives.describe` */
+  /**
+   * Returns an archive's digest and size without opening it.
+   * @throws the same errors as `ModuleArchiveCache.describe`
+   */
   async describeArchive(view: View, id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
     return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
   }
@@ -105,11 +125,11 @@ export class Modules {
   }
 
   #ifVisible<T>(view: View, id: ModuleId, call: Call | undefined, work: () => Promise<CacheResult<T>>) {
-    const item = itemOf(id)
+    const item = toItemVersion(id)
     return ifVisible(view, item, call, () => ifParentLists(item, call ?? ownCall(), this.#parts, work))
   }
 }
 
-function itemOf({ address, version }: ModuleId): ItemVersion & { kind: 'module' } {
+function toItemVersion({ address, version }: ModuleId): ItemVersion & { kind: 'module' } {
   return { kind: 'module', address, version }
 }

@@ -14,7 +14,7 @@ import type { ModuleRecord, ModuleState } from './module-record.ts'
 export interface SourceChecksParts {
   readonly fetches: ModuleFetches
   readonly sources: Sources
-  /** Applies to a branch or tag and its repository as it does to a list and its origin. */
+  /** Branches and tags are cached for as long as version lists. */
   readonly freshness: Reloadable<Freshness>
   /** Counts the fetches and checks that clients wait for. */
   readonly clientWork?: ClientWork
@@ -50,12 +50,12 @@ export class SourceChecks {
     checking.catch(() => undefined)
     if (!revision.moving) return hit
     const { value, reason } = await checking
-    // The pause after a failure counts as a hit.
+    // During the backoff after a failure, the result counts as a hit.
     if (reason !== undefined && reason !== earlier) return { ...hit, outcome: 'stale', reason }
     return value.state === cached.state ? hit : { value: value.state, outcome: 'miss' }
   }
 
-  /** Notes that the repository has just been queried. */
+  /** Records that the repository has just been queried. */
   confirm(id: ModuleId): void {
     this.#confirmedAt.set(formatModuleName(id), this.#parts.now())
   }

@@ -16,7 +16,7 @@ export type Delivery = 'verified' | 'progressive'
 export interface ArchiveDownload {
   /** The name of the package, for messages. */
   readonly name: string
-  /** What the archive must be. */
+  /** The published metadata that the archive must match. */
   readonly published: ReleasePackage
   /** Where the bytes come from. @throws MirrorError `UPSTREAM_*` */
   readonly open: () => Promise<ArchiveStream>
@@ -28,7 +28,7 @@ export interface ArchiveDownload {
   readonly onOpen: (incoming: IncomingBlob, size: number | undefined) => void
 }
 
-/** Says why the zip at `path` must not be unpacked; undefined if it is safe. Throws system errors of the disk. */
+/** Returns why the zip at `path` must not be unpacked, or undefined if it is safe. Throws file system errors. */
 export type FindUnsafety = (path: string) => Promise<string | undefined>
 
 export interface DownloadParts {
@@ -46,45 +46,45 @@ const downloads = new Budget({ name: 'provider downloads (256 at a time)', total
  * downloaded, but they must be safe by the rules for this package too. The caller holds the blob.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`, `OVERLOADED`
  */
-export async function downloadAndVerify(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
-  const { name, published } = wanted
+export async function downloadAndVerify(request: ArchiveDownload, parts: DownloadParts): Promise<number> {
+  const { name, published } = request
   await using stored = await parts.blobs.open(published.digest)
-  const size = stored?.size ?? (await download(wanted, parts))
+  const size = stored?.size ?? (await download(request, parts))
   await assertSafe(name, published, parts)
   return size
 }
 
-async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
-  const { name, published, progress } = wanted
+async function download(request: ArchiveDownload, parts: DownloadParts): Promise<number> {
+  const { name, published, progress } = request
   const { observer, blobs } = parts
-  using _download = await downloads.acquire(1, wanted.signal)
+  using _download = await downloads.acquire(1, request.signal)
   observer.downloading(1)
   try {
     // Before the archive is opened: if the disk is full, no response of the origin is left unread.
     await using incoming = await blobs.create()
-    const archive = await wanted.open()
-    wanted.onOpen(incoming, archive.size)
+    const archive = await request.open()
+    request.onOpen(incoming, archive.size)
     const { archiveUrl, digest } = published
-    const shown = mayBeShown(published, parts) ? progress : undefined
+    const streamed = canStreamEarly(published, parts) ? progress : undefined
     const begin = (): void => {
       progress.arrived = { bytes: 0, size: archive.size }
-      shown?.begin({ incoming, name, archiveUrl, digest, size: archive.size })
+      streamed?.begin({ incoming, name, archiveUrl, digest, size: archive.size })
     }
     begin()
     let expected: number | undefined
-    for await (const piece of archive) {
+    for await (const chunk of archive) {
       for (const listener of progress.sizeListeners) listener(archive.size ?? incoming.size)
-      wanted.signal.throwIfAborted()
+      request.signal.throwIfAborted()
       // Inside the loop, so that a rejection closes the response of the origin.
       if (archive.size !== undefined && archive.size !== expected) await incoming.expect(archive.size)
       expected = archive.size
-      if (piece.kind === 'restart') {
+      if (chunk.kind === 'restart') {
         await incoming.restart()
         begin()
       } else {
-        await incoming.append(piece.bytes)
-        progress.arrived.bytes += piece.bytes.length
-        shown?.grow()
+        await incoming.append(chunk.bytes)
+        progress.arrived.bytes += chunk.bytes.length
+        streamed?.grow()
       }
     }
     assertDigest(name, published, incoming.digest())
@@ -94,8 +94,10 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
   }
 }
 
-/** The safety of an unsigned archive shows in its directory, at the end: no one may unpack a part of it before that. */
-function mayBeShown({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
+/**
+ * An unsigned zip is known to be safe only from its central directory, at the end, so no part may be served earlier.
+ */
+function canStreamEarly({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
   return delivery === 'progressive' && authentication.rule === 'signed-checksums'
 }
 
@@ -111,8 +113,8 @@ function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePac
 }
 
 /**
- * A signed archive is served as its publisher made it. The checksum of an unsigned one proves only where it came from, so
- * it must at least be safe to unpack.
+ * A signed archive is served as published. The checksum of an unsigned archive proves only where it came from, so the
+ * archive must at least be safe to unpack.
  * @throws MirrorError `ARCHIVE_UNSAFE`, `STORAGE_FAILED`
  */
 async function assertSafe(

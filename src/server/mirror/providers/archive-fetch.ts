@@ -19,8 +19,8 @@ import type { FleetArchives } from './provider-fleet.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
 import type { Releases } from './releases.ts'
 
-/** Clients that were told of an archive wait for it without a time limit. No one should wait for hours. */
-const RATE_LIMIT_MS = 180_000
+/** Clients that have an archive's URL wait for it without a timeout, but no one should wait for hours. */
+const MAX_RATE_LIMIT_WAIT_MS = 180_000
 
 export interface ArchiveFetchParts extends DownloadParts {
   readonly cachedProviders: CachedProviders
@@ -46,9 +46,9 @@ export interface ArchiveFetch {
 
 /**
  * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
- * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so that their retry
- * starts a new download.
- * @throws MirrorError as `Archives.open`
+ * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so that their retry starts a
+ * new download.
+ * @throws the same errors as `ArchiveCache.open`
  */
 export async function fetchArchive(
   id: PackageId,
@@ -58,11 +58,11 @@ export async function fetchArchive(
   const { sources, releases, holds, fleet, log } = parts
   if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
   await fleet.prepare(id, fetch.signal)
-  const published = await resolve(id, fetch, parts)
+  const published = await resolvePackage(id, fetch, parts)
   fetch.refusals.assertNone(id, published.digest)
   // So that a second attempt finds the bytes that the first one has verified.
   await using _hold = await holds.hold(published.digest, 'recording')
-  const first = await attempt(id, published, fetch, parts)
+  const first = await tryDownload(id, published, fetch, parts)
   if (first.record !== undefined) return first.record
 
   // A signed URL may have expired, or the release was replaced. Without an error, the new one is already recorded.
@@ -72,9 +72,9 @@ export async function fetchArchive(
       { archive: formatPackageName(id), err: first.error },
       'an archive does not match its metadata; fetching both again',
     )
-    await releases.refresh(id, metadataCall(fetch))
+    await releases.refresh(id, createMetadataContext(fetch))
   }
-  const second = await attempt(id, await resolve(id, fetch, parts), { ...fetch, previous: first }, parts)
+  const second = await tryDownload(id, await resolvePackage(id, fetch, parts), { ...fetch, previous: first }, parts)
   if (second.record === undefined) throw releaseKeepsChanging(id)
   return second.record
 }
@@ -82,7 +82,7 @@ export async function fetchArchive(
 /**
  * Puts one archive into the cache, wherever its bytes come from: they must be the published ones. The blob is stored
  * first, and the record last. Returns undefined if the release was replaced or forgotten meanwhile.
- * @throws MirrorError what `open` throws; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`
+ * @throws any error from `open`; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`
  */
 export async function storeArchive(
   id: PackageId,
@@ -103,18 +103,19 @@ export async function storeArchive(
   return record
 }
 
-async function resolve(id: PackageId, fetch: ArchiveFetch, parts: ArchiveFetchParts): Promise<ReleasePackage> {
+async function resolvePackage(id: PackageId, fetch: ArchiveFetch, parts: ArchiveFetchParts): Promise<ReleasePackage> {
   const isAnnounced = (await parts.cachedProviders.find(id)).release !== undefined
-  const patience = { rateLimitMs: isAnnounced ? RATE_LIMIT_MS : 0, slowMs: 0, signal: fetch.signal }
-  return (await waitForOrigin(() => parts.releases.getPackage(id, metadataCall(fetch)), patience)).value.published
+  const waitLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
+  return (await waitForOrigin(() => parts.releases.getPackage(id, createMetadataContext(fetch)), waitLimits)).value
+    .published
 }
 
-function metadataCall({ hops, signal }: ArchiveFetch): Call {
+function createMetadataContext({ hops, signal }: ArchiveFetch): Call {
   return { ...ownCall(), hops, leaving: signal }
 }
 
 /** Returns an error instead of throwing it if a second attempt may help. */
-async function attempt(
+async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
   { hops, progress, signal, refusals, previous }: ArchiveFetch & { previous?: { error?: unknown } },
@@ -176,7 +177,7 @@ function isFinal(error: MirrorError, previous: unknown): boolean {
   return error.fields.actual === previous.fields.actual
 }
 
-/** True for wrong bytes, a dead link or a link to a former source: newer documents may lead to the right ones. */
+/** True for wrong bytes, a dead link or a link to a former source, all of which newer metadata may fix. */
 function mayBeOutdated(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   return (

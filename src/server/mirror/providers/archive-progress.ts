@@ -2,9 +2,9 @@ import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { BlobReader, IncomingBlob } from '../../store/blob-store.ts'
 
-/** The end of an archive is served only after it was verified and recorded. Without it, clients know that theirs is incomplete. */
+/** An archive's end is withheld until it is verified and recorded, so clients can tell that a copy is incomplete. */
 const WITHHELD_BYTES = 64 * 1024
-/** Readers are woken when this much has arrived, or after a moment for less, not for every packet of the origin. */
+/** Readers are woken after this many bytes or after `WAKE_MS`, rather than for every packet. */
 const WAKE_BYTES = 256 * 1024
 const WAKE_MS = 20
 
@@ -27,21 +27,22 @@ export interface Arrived {
 }
 
 /**
- * What can be read of an archive while it is being downloaded: all bytes that have arrived, except for the last 64 KB. Any
- * number of readers start at the first byte, each at its own pace. The download calls `begin`, `grow` and `abandon` while it
- * runs, and `release` or `fail` when it ends; readers call `follow`.
+ * Lets clients read an archive while it is being downloaded, except for the last 64 KB that have arrived. Any number of
+ * readers start at the first byte, each at its own pace.
+ * The download calls `begin`, `grow` and `abandon` while it runs, and `release` or `fail` when it ends. Readers call
+ * `follow`.
  */
 export class ArchiveProgress {
   /** Set by the download, even if no byte may be served yet. */
   arrived: Arrived = { bytes: 0, size: undefined }
   /** When the last caller requested the archive, as `performance.now()`. */
   requestedAt = performance.now()
-  /** The download calls these with the least size that the archive will have, before it takes space for that. */
+  /** The download calls these with the archive's minimum size, before it reserves that space. */
   readonly sizeListeners = new Set<(bytes: number) => void>()
-  readonly #changes = new Changes()
+  readonly #changes = new ChangeNotifier()
   #attempt: Attempt | undefined
   #ended = false
-  #woken = 0
+  #readyAtLastWake = 0
   #timer: NodeJS.Timeout | undefined
 
   /** From now on these bytes may be read. Readers of an earlier attempt fail. */
@@ -55,7 +56,7 @@ export class ArchiveProgress {
   grow(): void {
     const ready = this.#attempt?.grow() ?? 0
     if (ready === 0) return
-    if (this.#woken === 0 || ready - this.#woken >= WAKE_BYTES) this.#wake()
+    if (this.#readyAtLastWake === 0 || ready - this.#readyAtLastWake >= WAKE_BYTES) this.#wake()
     else this.#timer ??= setTimeout(() => this.#wake(), WAKE_MS)
   }
 
@@ -80,8 +81,8 @@ export class ArchiveProgress {
   }
 
   /**
-   * Waits for bytes that may be served; the caller disposes of the result. Undefined if the download has ended without any:
-   * then its result counts. `sized`: only if the length is known from the start.
+   * Waits for bytes that may be served. The caller disposes of the reader. Returns undefined if the download ends
+   * first, in which case its result applies. With `sized`, the length must be known from the start.
    */
   async follow({ sized }: { sized: boolean }): Promise<ArrivingArchive | undefined> {
     while (!this.#ended) {
@@ -97,7 +98,7 @@ export class ArchiveProgress {
   #wake(): void {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    this.#woken = this.#attempt?.ready ?? 0
+    this.#readyAtLastWake = this.#attempt?.ready ?? 0
     this.#changes.happened()
   }
 }
@@ -110,7 +111,7 @@ export class ArrivingArchive implements BlobReader {
   readonly #attempt: Attempt
   #closed = false
 
-  /** Only `ArchiveProgress.follow` creates these. */
+  /** Only `ArchiveDownloadProgress.follow` creates these. */
   constructor(attempt: Attempt) {
     this.#attempt = attempt
     this.size = attempt.size
@@ -132,7 +133,10 @@ export class ArrivingArchive implements BlobReader {
     return count
   }
 
-  /** Waits as `read` does, but needs no buffer for it. @throws as `read` */
+  /**
+   * Waits as `read` does, but needs no buffer for it.
+   * @throws the same errors as `read`
+   */
   async whenReadable(position: number): Promise<void> {
     const attempt = this.#attempt
     for (;;) {
@@ -155,7 +159,7 @@ export class ArrivingArchive implements BlobReader {
 /** One attempt to download an archive, from its first byte. */
 class Attempt {
   readonly size: number | undefined
-  readonly changes: Changes
+  readonly changes: ChangeNotifier
   readonly reader: BlobReader
   /** How many bytes from the start may be served. */
   ready = 0
@@ -165,7 +169,7 @@ class Attempt {
   /** The download itself, until it ends, and all readers. */
   #users = 1
 
-  constructor(bytes: ArrivingBytes, changes: Changes) {
+  constructor(bytes: ArrivingBytes, changes: ChangeNotifier) {
     this.#bytes = bytes
     this.size = bytes.size
     this.changes = changes
@@ -216,8 +220,8 @@ class Attempt {
   }
 }
 
-/** A change that any number of callers wait for, again and again. */
-class Changes {
+/** Wakes all waiting callers at each change. */
+class ChangeNotifier {
   #next = Promise.withResolvers<void>()
 
   get next(): Promise<void> {

@@ -9,15 +9,15 @@ import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } 
 export type RefusalScope = Pick<ReleaseId, 'address'> & Partial<Pick<ReleaseId, 'version'>>
 
 /** How long a rejected archive is not downloaded again. */
-const REFUSED_FOR_MS = 5 * 60_000
+const REJECTION_TTL_MS = 5 * 60_000
 
 /**
- * Archives that were rejected because their origin keeps sending the same wrong bytes. Clients repeat their requests, and each
- * could cost a download of hundreds of megabytes.
+ * Archives that were rejected because their origin keeps sending the same wrong bytes. Without this cache, each client
+ * retry could cost a download of hundreds of megabytes.
  */
 export class ArchiveRefusals {
   readonly #now: () => number
-  readonly #refusals = new LRUCache<string, { at: number; published: Sha256; error: MirrorError }>({ max: 1_000 })
+  readonly #rejections = new LRUCache<string, { at: number; published: Sha256; error: MirrorError }>({ max: 1_000 })
 
   /** `now` in milliseconds since 1970. */
   constructor(now: () => number) {
@@ -26,19 +26,20 @@ export class ArchiveRefusals {
 
   /** Remembers why an archive was rejected, as long as its origin publishes this digest. */
   add(id: PackageId, published: Sha256, error: MirrorError): void {
-    this.#refusals.set(formatPackageName(id), { at: this.#now(), published, error })
+    this.#rejections.set(formatPackageName(id), { at: this.#now(), published, error })
   }
 
-  /** @throws MirrorError the remembered reason, if the archive was rejected lately */
+  /** @throws MirrorError the cached reason, if the archive was rejected recently */
   assertNone(id: PackageId, published: Sha256): void {
-    const refusal = this.#refusals.get(formatPackageName(id))
-    if (refusal?.published === published && isYoung(this.#now() - refusal.at, REFUSED_FOR_MS)) throw refusal.error
+    const rejection = this.#rejections.get(formatPackageName(id))
+    if (rejection?.published === published && isYoung(this.#now() - rejection.at, REJECTION_TTL_MS))
+      throw rejection.error
   }
 
   /** Forgets the rejected archives of a version; without a version, those of the whole provider. */
   forget({ address, version }: RefusalScope): void {
     const scope = version === undefined ? formatProviderAddress(address) : formatReleaseName({ address, version })
     const prefix = `${scope} `
-    for (const name of [...this.#refusals.keys()]) if (name.startsWith(prefix)) this.#refusals.delete(name)
+    for (const name of [...this.#rejections.keys()]) if (name.startsWith(prefix)) this.#rejections.delete(name)
   }
 }

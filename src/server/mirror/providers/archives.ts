@@ -20,7 +20,7 @@ import type { ArchiveRecord } from './release-record.ts'
 const PROGRESS_MS = 250
 
 /** An archive that is evicted before it can be opened is fetched again, up to this many times. */
-const MAX_OPENINGS = 3
+const MAX_OPEN_ATTEMPTS = 3
 
 /** What is known of an archive without opening it. */
 export interface ArchiveFacts {
@@ -33,7 +33,7 @@ export interface ArchiveRequest {
   readonly call: Call
   /** Called several times a second while it is downloaded. */
   readonly onProgress?: (arrived: Arrived) => void
-  /** Called with the least size that it will have, early enough to leave before anything is evicted for it. */
+  /** Called with the archive's minimum size, early enough to cancel before anything is evicted for it. */
   readonly onSize?: (bytes: number) => void
   /** In a fleet, also waits until the bucket has it. */
   readonly publish?: boolean
@@ -48,13 +48,13 @@ export interface ArchivesParts extends ArchiveFetchParts {
 export class Archives {
   readonly #parts: ArchivesParts
   readonly #flights: SingleFlight<ArchiveRecord, ArchiveProgress>
-  readonly #refusals: ArchiveRefusals
+  readonly #rejections: ArchiveRefusals
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
   constructor(parts: ArchivesParts) {
     this.#parts = parts
     const { clientWork, now } = parts
-    this.#refusals = new ArchiveRefusals(now)
+    this.#rejections = new ArchiveRefusals(now)
     this.#flights = new SingleFlight({ createProgress: () => new ArchiveProgress(), clientWork })
   }
 
@@ -65,43 +65,45 @@ export class Archives {
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
   async open(id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
-    return await this.#insist(id, async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)))
+    return await this.#retryIfEvicted(
+      id,
+      async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)),
+    )
   }
 
   /**
-   * As `open`, but does not wait for the end of a download whose bytes may already be served. `sized`: only if its length
-   * is known from the start.
-   * @throws MirrorError as `open`
+   * Like `open`, but streams a running download if its bytes may already be served. With `sized`, only if its length is
+   * known from the start.
+   * @throws the same errors as `open`
    */
   async follow(
     id: PackageId,
     call: Call,
     options: { sized: boolean },
   ): Promise<CacheResult<OpenBlob | ArrivingArchive>> {
-    return await this.#insist<OpenBlob | ArrivingArchive>(id, async () => {
+    return await this.#retryIfEvicted<OpenBlob | ArrivingArchive>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
       const flight = this.#fetch(id, call)
       const arriving = await flight.progress().follow(options)
-      return arriving === undefined ? this.#openFetched(flight) : { value: arriving, outcome: outcomeOf(flight) }
+      return arriving === undefined ? this.#openFetched(flight) : { value: arriving, outcome: toCacheOutcome(flight) }
     })
   }
 
   /**
-   * What `open` would give, without opening anything. If the archive is not cached, its download starts, and this does not
-   * wait for it.
-   * @throws MirrorError as `open`
+   * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
+   * @throws the same errors as `open`
    */
   async describe(id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
     const digest = await this.getDigest(id, call)
-    return { value: { digest, size: undefined }, outcome: outcomeOf(this.#fetch(id, call)) }
+    return { value: { digest, size: undefined }, outcome: toCacheOutcome(this.#fetch(id, call)) }
   }
 
   /**
-   * Makes sure that an archive is cached, without opening it; returns its record. Ends when `call.leaving` fires.
-   * @throws MirrorError as `open`; the reason of `call.leaving`
+   * Makes sure that an archive is cached, and returns its record without opening it.
+   * @throws the same errors as `open`; the reason of `context.cancelSignal`
    */
   async get(
     id: PackageId,
@@ -115,17 +117,17 @@ export class Archives {
     try {
       const value = await untilAborted(flight.done, call.leaving)
       if (publish) await this.#publish(id, call)
-      return { value, outcome: outcomeOf(flight) }
+      return { value, outcome: toCacheOutcome(flight) }
     } finally {
       clearInterval(timer)
     }
   }
 
   /**
-   * Accepts an archive that does not come from its origin, if it is what the recorded release says. Returns its record. If
-   * it is cached and intact, `open` is not called.
-   * @throws MirrorError `CHECKSUM_MISSING` if no release of it is recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
-   *   `STORAGE_*`; what `open` throws
+   * Stores an archive from a source other than its origin, if it matches the recorded release. `open` is not called if
+   * the archive is already cached and intact.
+   * @throws MirrorError `CHECKSUM_MISSING` if its release is not recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
+   *   `STORAGE_*`; any error from `open`
    */
   async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
     const cached = await this.findShared(id)
@@ -152,7 +154,7 @@ export class Archives {
     return stat !== undefined && stat.size === record?.size ? record : undefined
   }
 
-  /** As `find`, after making sure that a fleet's bucket has the archive too. That removes a copy which the fleet has purged. */
+  /** Like `find`, but first publishes the archive to a fleet's bucket, or removes it if the fleet has purged it. */
   async findShared(id: PackageId, call?: Call): Promise<ArchiveRecord | undefined> {
     await this.#publish(id, call)
     return await this.find(id)
@@ -160,7 +162,7 @@ export class Archives {
 
   /**
    * The digest that an archive must have, as published. Starts no download.
-   * @throws MirrorError `NOT_CACHED` if sealed; as `Releases.getPackage`
+   * @throws MirrorError `NOT_CACHED` if sealed; any error from `ReleaseCache.getPackage`
    */
   async getDigest(id: PackageId, call: Call): Promise<Sha256> {
     const { sources, releases } = this.#parts
@@ -178,7 +180,7 @@ export class Archives {
 
   /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
   forgetRefusals(scope: RefusalScope): void {
-    this.#refusals.forget(scope)
+    this.#rejections.forget(scope)
   }
 
   /** Waits until no download is running. */
@@ -206,7 +208,7 @@ export class Archives {
   async #openFetched(flight: Flight<ArchiveRecord, ArchiveProgress>): Promise<CacheResult<OpenBlob> | undefined> {
     const { digest } = await flight.done
     const blob = await this.#parts.blobs.open(digest)
-    return blob && { value: blob, outcome: outcomeOf(flight) }
+    return blob && { value: blob, outcome: toCacheOutcome(flight) }
   }
 
   /** Starts the one download of an archive, or joins it. */
@@ -215,7 +217,7 @@ export class Archives {
     const work = async (progress: ArchiveProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
-        const record = await fetchArchive(id, { hops, progress, signal, refusals: this.#refusals }, this.#parts)
+        const record = await fetchArchive(id, { hops, progress, signal, refusals: this.#rejections }, this.#parts)
         this.#failures.delete(name)
         progress.release(record.digest)
         return record
@@ -231,8 +233,8 @@ export class Archives {
   }
 
   /** No request fails because its archive was evicted at the wrong moment. */
-  async #insist<T>(id: PackageId, open: () => Promise<CacheResult<T> | undefined>): Promise<CacheResult<T>> {
-    for (let tries = 0; tries < MAX_OPENINGS; tries++) {
+  async #retryIfEvicted<T>(id: PackageId, open: () => Promise<CacheResult<T> | undefined>): Promise<CacheResult<T>> {
+    for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await open()
       if (result !== undefined) return result
     }
@@ -240,6 +242,6 @@ export class Archives {
   }
 }
 
-function outcomeOf({ joined }: Flight<unknown, unknown>): CacheOutcome {
+function toCacheOutcome({ joined }: Flight<unknown, unknown>): CacheOutcome {
   return joined ? 'coalesced' : 'miss'
 }

@@ -14,13 +14,13 @@ import type { TrustRecord } from './release-record.ts'
 export const MAX_VERSIONS_IN_MEMORY = 500
 
 /**
- * What is recorded of each version of each provider, with a bounded number of copies in memory. This process is the only
- * one that writes to its data directory, so a copy is never older than the disk.
+ * Stores the records of provider versions, with a bounded cache in memory. No other process writes to the data
+ * directory, so the cache is never older than the disk.
  */
 export class CachedProviders {
   /** By address. Every change of a record, of a version list or of a check with the origin ends the epoch. */
   readonly epochs = new Epochs()
-  /** The records on disk, for code that reads many of them: reading here replaces no copy in memory. */
+  /** The records on disk, for bulk reads that should not displace the cache in memory. */
   readonly records: ProviderRecords
   /** Called when all records of a version were deleted, while it is still locked. */
   onForgotten: (id: ReleaseId) => void = () => undefined
@@ -40,10 +40,13 @@ export class CachedProviders {
 
   /** What is recorded of a version; every part of it may be missing. @throws MirrorError `STORAGE_FAILED` */
   find(id: ReleaseId): Promise<CachedVersion> {
-    return load(this.#versions, formatReleaseName(id), () => this.records.readVersion(id))
+    return loadOnce(this.#versions, formatReleaseName(id), () => this.records.readVersion(id))
   }
 
-  /** As `find`, but keeps no copy in memory: for code that reads many versions. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Like `find`, but keeps no copy in memory: for code that reads many versions.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   read(id: ReleaseId): Promise<CachedVersion> {
     return this.#versions.peek(formatReleaseName(id)) ?? this.records.readVersion(id)
   }
@@ -55,7 +58,7 @@ export class CachedProviders {
 
   /** Set once a release of this provider was signed. @throws MirrorError `STORAGE_FAILED` */
   findTrust(address: ProviderAddress): Promise<TrustRecord | undefined> {
-    return load(this.#trust, formatProviderAddress(address), () => this.records.readTrust(address))
+    return loadOnce(this.#trust, formatProviderAddress(address), () => this.records.readTrust(address))
   }
 
   /** @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
@@ -70,7 +73,7 @@ export class CachedProviders {
     this.#trust.delete(formatProviderAddress(address))
   }
 
-  /** Waits until no one else may write a version. The caller disposes of the result. */
+  /** Waits for exclusive write access to a version. The caller disposes of the result. */
   async lock(id: ReleaseId): Promise<LockedVersion> {
     using lock = new DisposableStack()
     lock.use(await this.#locks.lock(formatReleaseName(id)))
@@ -79,11 +82,11 @@ export class CachedProviders {
       store: this.#store,
       records: this.records,
       inventory: this.#inventory,
-      onWrite: (cached) => this.#remember(id, cached),
+      onWrite: (cached) => this.#updateCaches(id, cached),
     })
   }
 
-  async #remember(id: ReleaseId, cached: CachedVersion | undefined): Promise<void> {
+  async #updateCaches(id: ReleaseId, cached: CachedVersion | undefined): Promise<void> {
     const provider = formatProviderAddress(id.address)
     const installable = await this.#installable.peek(provider)?.catch(() => undefined)
     this.#versions.set(formatReleaseName(id), cached && Promise.resolve(cached))
@@ -95,7 +98,7 @@ export class CachedProviders {
   }
 
   #installableSet(address: ProviderAddress): Promise<Set<Version>> {
-    return load(this.#installable, formatProviderAddress(address), async () => {
+    return loadOnce(this.#installable, formatProviderAddress(address), async () => {
       const found = new Set<Version>()
       for (const version of await this.records.versions(address)) {
         if ((await this.records.platforms({ address, version })).length > 0) found.add(version)
@@ -105,8 +108,8 @@ export class CachedProviders {
   }
 }
 
-/** Loads a value once, however many callers request it. A failure is not kept. */
-function load<T>(cache: LRUCache<string, Promise<T>>, name: string, read: () => Promise<T>): Promise<T> {
+/** Loads a value once, however many callers request it. A failure is not cached. */
+function loadOnce<T>(cache: LRUCache<string, Promise<T>>, name: string, read: () => Promise<T>): Promise<T> {
   const known = cache.get(name)
   if (known !== undefined) return known
   const loading = read()

@@ -17,15 +17,15 @@ import type { FleetReleases } from './provider-fleet.ts'
 import { type Checksums, checksumsOf, type Release } from './release-record.ts'
 import type { PublishedPackage, Releases } from './releases.ts'
 
-/** What the origin said about one package, all of it from one release record. */
+/** The origin's download metadata for one package, all from the same release record. */
 export interface DownloadFacts {
-  /** The origin's document as given, without `signing_keys` and `packages`. */
+  /** The origin's response, without `signing_keys` and `packages`. */
   readonly document: JsonObject
-  /** As given; undefined if the document has none. */
+  /** Unmodified. Undefined if the response has none. */
   readonly signingKeys: JsonValue | undefined
-  /** As given; undefined if the document has none, or if it must not be passed on. */
+  /** Unmodified. Undefined if the response has none, or if it must not be passed on. */
   readonly packages: JsonValue | undefined
-  /** `DownloadDocuments.readChecksums` reads both files. */
+  /** `DownloadMetadataReader.readChecksums` reads both files. */
   readonly checksums: Checksums
 }
 
@@ -39,7 +39,7 @@ export interface DownloadDocumentsParts {
   readonly log: Log
 }
 
-/** What clients need to authenticate a release themselves: the origin's documents, SHA256SUMS and signatures, as given. */
+/** Provides the origin's download metadata, SHA256SUMS and signatures, for clients that verify a release. */
 export class DownloadDocuments {
   readonly #parts: DownloadDocumentsParts
   /** Releases that the origin was already queried for because a part was missing in their record. */
@@ -51,8 +51,9 @@ export class DownloadDocuments {
   }
 
   /**
-   * The document of one package, whether its archive is cached or not. If a part of it was lost, the origin is queried again.
-   * @throws MirrorError as `Releases.getPackage`; `STORAGE_FAILED` if a part is lost and the origin does not give it again
+   * The metadata of one package, whether or not its archive is cached. Lost parts are fetched again.
+   * @throws MirrorError `STORAGE_FAILED` if the origin no longer provides a lost part; any error from
+   *   `ReleaseCache.getPackage`
    */
   async get(id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
     const { releases, sources } = this.#parts
@@ -60,28 +61,28 @@ export class DownloadDocuments {
     const { release, published } = result.value
     const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
     if (signed !== undefined) return { ...result, value: withChecksums(published.document, signed) }
-    const facts = await this.#read(id, result.value)
-    if (facts !== undefined && this.#isComplete(id, facts)) return { ...result, value: facts }
+    const metadata = await this.#read(id, result.value)
+    if (metadata !== undefined && this.#isComplete(id, metadata)) return { ...result, value: metadata }
     if (sources.isSealed(id.address.hostname)) {
-      if (facts === undefined) throw lostEvidence(id)
-      return { ...result, value: facts }
+      if (metadata === undefined) throw verificationFilesLostError(id)
+      return { ...result, value: metadata }
     }
     try {
       const { reason } = await releases.refresh(id, call)
       const again = await releases.getPackage(id, call)
       const found = await this.#read(id, again.value)
       if (found !== undefined) return { ...again, value: found }
-      throw reason ?? lostEvidence(id)
+      throw reason ?? verificationFilesLostError(id)
     } catch (error) {
-      if (facts === undefined || !isMirrorError(error)) throw error
-      return { ...result, value: facts }
+      if (metadata === undefined || !isMirrorError(error)) throw error
+      return { ...result, value: metadata }
     }
   }
 
   /**
-   * A SHA256SUMS or a signature that a document of this version names, or named before the release changed.
-   * @throws MirrorError `NOT_CACHED` if no document names it; if the file is lost, the reason why the origin does not give it
-   *   again, or `STORAGE_FAILED`
+   * Reads a SHA256SUMS or signature that this version's metadata refers to, or did before the release changed.
+   * @throws MirrorError `NOT_CACHED` if no metadata refers to it; the origin's error or `STORAGE_FAILED` if the file is
+   *   lost and cannot be fetched again
    */
   async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
     const { releases, cachedProviders, sources, signer, fleet } = this.#parts
@@ -91,12 +92,12 @@ export class DownloadDocuments {
       return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? 'unknown'
     }
     if (stored === 'unknown') {
-      const mayAsk = signer?.isNetworkMirror(id.address.hostname)
+      const mayFetch = signer?.isNetworkMirror(id.address.hostname)
       stored = await findSigned(
-        (mayAsk ? (await releases.get(id, call)).value : await cachedProviders.find(id)).release,
+        (mayFetch ? (await releases.get(id, call)).value : await cachedProviders.find(id)).release,
       )
     }
-    // Another replica may have made the document.
+    // Another replica may have served the metadata.
     if (typeof stored !== 'object' && fleet.doubt(id)) {
       const { value, reason } = await releases.get(id, call)
       stored = await releases.readEvidence(id, digest)
@@ -104,17 +105,17 @@ export class DownloadDocuments {
       if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
     }
     if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
-    if (stored === 'unknown') throw unknownChecksums(id, digest)
+    if (stored === 'unknown') throw unknownChecksumsError(id, digest)
     const isSealed = sources.isSealed(id.address.hostname)
     const refreshed = isSealed ? undefined : await releases.refresh(id, call)
     const found = await releases.readEvidence(id, digest)
     if (typeof found === 'object') return { value: found, outcome: 'miss' }
-    throw refreshed?.reason ?? lostEvidence(id)
+    throw refreshed?.reason ?? verificationFilesLostError(id)
   }
 
   /**
-   * Clients need a signature, and neither a network mirror nor a lock file has one. It is added only to responses: the record stays
-   * unsigned, so that policies, `explain` and exports do not take it for a publisher's.
+   * Clients need a signature, but network mirrors and lock files have none. The mirror signs only its responses. The
+   * record stays unsigned, so that policies, `explain` and exports do not mistake the signature for a publisher's.
    */
   async #sign({ address }: ReleaseId, { platforms }: Release): Promise<SignedChecksums | undefined> {
     const { signer } = this.#parts
@@ -142,7 +143,7 @@ export class DownloadDocuments {
     return typeof bytes === 'object' ? bytes : undefined
   }
 
-  /** Earlier versions of this program did not keep the signature of an unsigned release, although the document names it. */
+  /** Older versions of the mirror did not store an unsigned release's signature, even if the metadata named it. */
   #isComplete(id: PackageId, { document, checksums }: DownloadFacts): boolean {
     if (checksums.signature !== undefined || !isNamed(document.shasums_signature_url)) return true
     const name = formatReleaseName(id)
@@ -201,13 +202,13 @@ function parseJson(bytes: Uint8Array): JsonValue {
   return JSON.parse(Buffer.from(bytes).toString('utf8'))
 }
 
-function lostEvidence(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
+function verificationFilesLostError(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
   const name = formatReleaseName(id)
   const message = `${name}: the checksums or signatures of this release were lost or damaged on disk, and could not be fetched again`
   return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
 }
 
-function unknownChecksums(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
+function unknownChecksumsError(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
   const item = formatReleaseName(id)
   const message =
     `${item}: no metadata of this release references the checksums ${digest}; ` +

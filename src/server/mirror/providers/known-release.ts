@@ -5,10 +5,10 @@ import type { AuthenticatedRelease, InferredPackage } from '../../../terraform/v
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { Release } from './release-record.ts'
 
-/** Everything that is known of a release now: its record, and what the last response of the origin left open. */
+/** A release's record, and the platforms that the origin's last response left unresolved. */
 export interface KnownRelease {
   readonly release: Release
-  /** Platforms without a document, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
+  /** Platforms without download metadata, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
   readonly inferred: ReadonlyMap<string, InferredPackage>
   /** Why a platform that was requested is not in `release`. By `OS_ARCH`. */
   readonly problems: ReadonlyMap<string, MirrorError>
@@ -21,18 +21,18 @@ export function isEmpty({ release, inferred }: KnownRelease): boolean {
   return inferred.size === 0 && Object.keys(release.platforms).length === 0
 }
 
-/** A release record, with what was left open `before`. Platforms that are recorded by now are not open any more. */
+/** Combines a record with the unresolved platforms of `before`, except those that are now recorded. */
 export function knownRelease(release: Release, before?: KnownRelease): KnownRelease {
   if (before === undefined) return { release, inferred: new Map(), problems: new Map(), unanswered: undefined }
   return {
     ...before,
     release,
-    inferred: without(release, before.inferred),
-    problems: without(release, before.problems),
+    inferred: omitRecorded(release, before.inferred),
+    problems: omitRecorded(release, before.problems),
   }
 }
 
-/** A release record, with what the response of the origin left open. */
+/** Combines a record with the platforms that the origin's response left unresolved. */
 export function releaseWithGaps(
   release: Release,
   offered: AuthenticatedRelease,
@@ -46,7 +46,7 @@ export function releaseWithGaps(
     if (platform.inferred === undefined) unanswered ??= platform.error
     else inferred.set(name, platform.inferred)
   }
-  return { release, inferred, problems: without(release, problems), unanswered }
+  return { release, inferred, problems: omitRecorded(release, problems), unanswered }
 }
 
 /** A frozen release whose origin now offers other files. New platforms in that offer are rejected, not absent. */
@@ -56,10 +56,10 @@ export function unchangedRelease(
   { changed, problems }: { changed: MirrorError; problems: ReadonlyMap<string, MirrorError> },
 ): KnownRelease {
   const offered = packages.map(({ published }) => [formatPlatform(published.platform), changed] as const)
-  return { ...knownRelease(release), problems: without(release, new Map([...problems, ...offered])) }
+  return { ...knownRelease(release), problems: omitRecorded(release, new Map([...problems, ...offered])) }
 }
 
-function without<T>(release: Release, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
+function omitRecorded<T>(release: Release, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
   return new Map([...byPlatform].filter(([platform]) => release.platforms[platform] === undefined))
 }
 
@@ -71,8 +71,8 @@ export function missingPlatforms({ refused, unanswered, absent }: AuthenticatedR
 /** Why platforms that were requested are not among the accepted packages, by `OS_ARCH`. */
 export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
   const problems = new Map<string, MirrorError>()
-  const answered = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]
-  for (const { platform, error } of answered) problems.set(formatPlatform(platform), error)
+  const failed = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]
+  for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
   for (const { platform, upstreamUrl, detail } of absent) {
     const name = formatPlatform(platform)
     const said = detail === undefined ? '' : `; the origin says: ${detail}`
@@ -81,7 +81,7 @@ export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease
   return problems
 }
 
-/** The error for a platform for which a version is not published. `said` is added to the message. */
+/** The error for a platform for which a version is not published. `suffix` is appended to the message. */
 export function platformNotFound(
   id: ReleaseId,
   platform: string,

@@ -2,14 +2,14 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import type { PackageId } from '../../cache/item-name.ts'
 
-/** A release with one package, known only from its archive and a lock file. The next response of the origin completes it. */
+/** A release with one package, known only from its archive and a lock file. The origin's next response completes it. */
 export function lockedRelease(
   { address, version, platform }: PackageId,
   { filename, digest }: { readonly filename: string; readonly digest: Sha256 },
 ): AuthenticatedRelease {
   const { hostname, namespace, type } = address
   const { os, arch } = platform
-  // Where the origin describes the package. Only that document could tell where the archive is.
+  // The archive's real URL is unknown, so the URL of its download metadata stands in for it.
   const documentUrl = `https://${hostname}/v1/providers/${namespace}/${type}/${version}/download/${os}/${arch}`
   const published = {
     ...({ kind: 'published', platform, filename, shasum: digest, archiveUrl: documentUrl, documentUrl } as const),

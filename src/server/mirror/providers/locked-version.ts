@@ -20,12 +20,12 @@ interface LockedVersionParts {
   readonly store: RecordStore
   readonly records: ProviderRecords
   readonly inventory: Inventory
-  /** Called after each write, with undefined if it failed: it may have reached the disk all the same. */
+  /** Called after each write. The argument is undefined after a failed write, which may still have reached the disk. */
   readonly onWrite: (cached: CachedVersion | undefined) => Promise<void>
 }
 
 /**
- * The only way to write the records of a provider version. `CachedProviders.lock` provides it. Do not keep it during a
+ * The only way to write the records of a provider version. `ProviderStore.lock` provides it. Do not keep it during a
  * download. Methods throw MirrorError `STORAGE_FULL` and `STORAGE_FAILED`.
  */
 export class LockedVersion implements LockedItems {
@@ -48,11 +48,14 @@ export class LockedVersion implements LockedItems {
     return Array.from(this.#cached.archives, ([platform, archive]) => packageItem(`${name} ${platform}`, archive))
   }
 
-  /** Hold its evidence. From then on, archives of an earlier generation with other bytes are no longer served. */
+  /**
+   * The caller must hold the verification files. Archives of an earlier generation with different bytes are no longer
+   * served afterward.
+   */
   saveRelease(release: Release): Promise<void> {
     const archives = inService(this.#cached.archives, release)
     return this.#write({ ...this.#cached, release, archives }, ({ store, inventory }) =>
-      // Afterward, because a comparison of the inventory with the records would drop evidence without a record.
+      // After the write, because reconciling the inventory drops verification files that have no record.
       store.put(releaseKey(this.id), release).finally(() => inventory.addEvidence(evidenceOf(release))),
     )
   }
@@ -63,7 +66,7 @@ export class LockedVersion implements LockedItems {
     return this.#write({ ...this.#cached, frozen }, ({ store }) => store.put(freezeKey(this.id), frozen))
   }
 
-  /** Hold its blob. */
+  /** The caller must hold the archive's blob. */
   saveArchive(archive: ArchiveRecord): Promise<void> {
     return this.#setArchive(archive.platform, archive)
   }

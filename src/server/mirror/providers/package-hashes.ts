@@ -13,15 +13,12 @@ const SYSTEM_ERROR = /^no h1: E[A-Z]+:/
 /** Either the machine or the archive may cause these, so each process tries once. */
 const WORKER_FAILURE = /^no h1: (?:took longer|the worker) /
 
-/** Computes the `h1:` hashes of a zip; `terraform/verify/h1-worker.ts` does this in a worker thread, one zip at a time. */
+/** Computes a zip's `h1:` hashes. `terraform/verify/h1-worker.ts` does so in a worker thread, one zip at a time. */
 export interface Hasher extends AsyncDisposable {
   hash(path: string): Promise<{ hashes: readonly PackageHash[]; reason?: string }>
 }
 
-/**
- * The `h1:` hashes of cached archives. Each is computed once, and no request waits for it. If a record is lost, the hash is
- * computed again.
- */
+/** The `h1:` hashes of cached archives. Each is computed once in the background, and again if its record is lost. */
 export class PackageHashes {
   readonly #records: RecordStore
   readonly #blobs: BlobStore
@@ -54,12 +51,12 @@ export class PackageHashes {
   }
 
   /**
-   * Computes missing hashes after the archive's current transfers, and returns at once. `stated` are the hashes that the
-   * origin claims, unsigned; if they are wrong, that is logged.
+   * Returns immediately, and computes missing hashes after the archive's current transfers. `declared` are the origin's
+   * unsigned hashes. A mismatch with them is logged.
    */
-  ensure(digest: Sha256, stated: readonly PackageHash[], name: string): void {
+  ensure(digest: Sha256, declared: readonly PackageHash[], name: string): void {
     if (this.#closed || this.#running.has(digest)) return
-    const work = this.#compute(digest, stated, name)
+    const work = this.#compute(digest, declared, name)
       .catch((error: unknown) =>
         this.#log.warn({ archive: name, err: error }, 'could not compute the h1 of an archive'),
       )
@@ -73,7 +70,10 @@ export class PackageHashes {
     await this.#records.delete(['hashes', digest])
   }
 
-  /** As `find`, but waits until the hashes are computed; empty if that is impossible. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Like `find`, but waits until the hashes are computed; empty if that is impossible.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async get(digest: Sha256, name: string): Promise<readonly PackageHash[]> {
     const known = await this.find(digest)
     if (known !== undefined) return known
@@ -104,7 +104,7 @@ export class PackageHashes {
     this.#delayed.delete(digest)
   }
 
-  async #compute(digest: Sha256, stated: readonly PackageHash[], name: string): Promise<void> {
+  async #compute(digest: Sha256, declared: readonly PackageHash[], name: string): Promise<void> {
     if (this.#isInUse?.(digest)) await this.#delay(digest)
     if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
@@ -116,7 +116,7 @@ export class PackageHashes {
     this.#known.set(digest, Promise.resolve(record))
     await this.#records.put(['hashes', digest], record)
     if (reason !== undefined) this.#log.warn({ archive: name, reason }, 'an archive has no h1')
-    const claimed = stated.filter((hash) => hash.startsWith('h1:'))
+    const claimed = declared.filter((hash) => hash.startsWith('h1:'))
     const contradicted = hashes.length > 0 && claimed.some((hash) => !hashes.includes(hash))
     if (contradicted) {
       this.#log.error({ archive: name, claimed, computed: hashes }, 'ignored an incorrect h1 hash from an origin')

@@ -50,7 +50,7 @@ export class PackageItems implements ItemRecords, RecordSchemas {
   async *recorded(): AsyncIterable<Recorded> {
     for await (const address of this.#cachedProviders.records.providers()) {
       const versions = await this.#cachedProviders.records.versions(address)
-      yield* inBatches(versions, (version) => this.#recordedOf({ address, version }))
+      yield* inBatches(versions, (version) => this.#readContents({ address, version }))
     }
   }
 
@@ -65,14 +65,14 @@ export class PackageItems implements ItemRecords, RecordSchemas {
   }
 
   async *files(prefix: string): AsyncIterable<FileGroup> {
-    // A name that is shorter than the prefix may still get longer.
+    // A provider's or release's name can be shorter than a prefix that its packages match.
     const mayMatch = (name: string): boolean => name.startsWith(prefix) || prefix.startsWith(name)
     for await (const address of this.#cachedProviders.records.providers()) {
       if (!mayMatch(formatProviderAddress(address))) continue
       for (const version of await this.#cachedProviders.records.versions(address)) {
         const name = formatReleaseName({ address, version })
         const files = async (): Promise<CachedFile[]> => {
-          const found = await this.#filesOf({ address, version })
+          const found = await this.#listFiles({ address, version })
           return found.filter(({ use }) => (use.kind === 'item' ? use.item.name : name).startsWith(prefix))
         }
         if (mayMatch(name)) yield { name, files }
@@ -80,7 +80,7 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     }
   }
 
-  async #recordedOf(id: ReleaseId): Promise<Recorded> {
+  async #readContents(id: ReleaseId): Promise<Recorded> {
     const { archives, release } = await this.#cachedProviders.read(id)
     const items: CachedItem[] = []
     const evidence = new Set(release === undefined ? [] : evidenceOf(release))
@@ -92,7 +92,7 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     return { items, evidence }
   }
 
-  async #filesOf({ address, version }: ReleaseId): Promise<CachedFile[]> {
+  async #listFiles({ address, version }: ReleaseId): Promise<CachedFile[]> {
     const { release, archives } = await this.#cachedProviders.read({ address, version })
     const files: CachedFile[] = []
     for (const [name, archive] of archives) {

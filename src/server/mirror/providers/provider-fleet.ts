@@ -4,26 +4,31 @@ import type { IncomingBlob } from '../../store/blob-store.ts'
 import type { CacheResult, Call } from '../call.ts'
 import type { ArchiveProgress } from './archive-progress.ts'
 
-/*
- * What the use cases of providers need from the other replicas. `server/fleet` and `SINGLE_MIRROR` implement it.
- * Methods that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
+/**
+ * What the use cases of providers need from the other replicas. `server/fleet` and `NO_OP_FLEET` implement it. Methods
+ * that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 
 /** The releases that any replica has frozen. */
 export interface FleetReleases {
-  /** Runs `lookUp` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
+  /**
+   * Adopts the fleet's release, if any, and then runs `lookUp`. If the bucket fails, a result that may be incomplete is
+   * marked stale.
+   */
   consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
-  /** Makes the next `consult` read the bucket, however fresh the release is. False if there is no bucket. */
+  /** Makes the next `syncAndLookUp` read the bucket, however fresh the release is. False if there is no bucket. */
   doubt(id: ReleaseId): boolean
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
   checked(id: ReleaseId): void
-  /** True if the bucket had the archive of a platform (`OS_ARCH`) when the release was last read, or may have it and cannot be read. */
+  /**
+   * True if the bucket had the archive of a platform (`OS_ARCH`) at the last read, or is unreadable and may have it.
+   */
   hasArchive(id: ReleaseId, platform: string): boolean
 }
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */
 export interface FleetArchives {
-  /** Takes the fleet's release, if there is one, so that this replica requests the same bytes as the others. */
+  /** Adopts the fleet's release, if any, so that this replica requests the same bytes as the others. */
   prepare(id: PackageId, signal: AbortSignal): Promise<void>
   /** Copies an archive from the bucket, after waiting for a replica that fetches it, or takes the lease to fetch it. */
   replicate(
@@ -40,8 +45,9 @@ export interface Replication extends Disposable {
   /** Uploads the archive while it arrives, invisibly until it is published. */
   readonly uploadEarly: (incoming: IncomingBlob, size: number | undefined) => void
   /**
-   * With verified bytes at hand: freezes this replica's release for all, or takes that of a replica that was first.
-   * @throws MirrorError `ITEM_PURGED` too, if that happened after the last request for the archive
+   * Call this once the bytes are verified. Freezes this replica's release for the fleet, or adopts the release of a
+   * replica that was first.
+   * @throws MirrorError `ITEM_PURGED` too, if the archive was purged after the last request for it
    */
   freeze(): Promise<void>
   /** Call it once the archive is recorded. */

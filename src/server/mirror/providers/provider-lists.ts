@@ -14,7 +14,7 @@ import { OriginLists, type OriginListsParts, type RememberedList } from '../orig
 import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 
-/** What the provider registry protocol says about the versions of a provider. */
+/** A provider's versions, as the provider registry protocol lists them. */
 export interface DescribedVersions {
   readonly versions: readonly VersionEntry[]
   /** Texts that the origin wants shown to users. */
@@ -28,7 +28,7 @@ export interface ProviderListsParts extends OriginListsParts {
   readonly fleet: FleetVersions<ProviderAddress, VersionEntry>
 }
 
-/** Which versions of a provider there are: the list of the origin, joined with what is cached. */
+/** Lists the versions of a provider: the origin's list, merged with the cached versions. */
 export class ProviderLists {
   readonly #cachedProviders: CachedProviders
   readonly #sources: Sources
@@ -64,9 +64,9 @@ export class ProviderLists {
   }
 
   /**
-   * The same versions with protocols, platforms and warnings as the origin gives them. Versions that the origin does not
-   * list are described from their records; without a record they are left out. Sealed: only cached platforms.
-   * @throws MirrorError as `list`
+   * Like `list`, with the origin's protocols, platforms and warnings. Versions that the origin does not list are
+   * described from their records, or omitted if they have none. A sealed mirror lists only cached platforms.
+   * @throws the same errors as `list`
    */
   async describe(address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
     const result = await this.#join(address, call)
@@ -83,18 +83,21 @@ export class ProviderLists {
 
   /**
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
-   * @throws MirrorError as `OriginLists.getVersion`
+   * @throws the same errors as `VersionListCache.getVersion`
    */
   getVersion({ address, version }: ReleaseId, call: Call): Promise<ListedVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
-  /** The list as the origin gives it now. @throws MirrorError as `OriginLists.fetch` */
+  /**
+   * The list as the origin gives it now.
+   * @throws the same errors as `VersionListCache.fetch`
+   */
   fetch(address: ProviderAddress, call: Call): Promise<ProviderVersions> {
     return this.#lists.fetch(address, call)
   }
 
-  /** What is remembered about the origin's list, without querying the origin. */
+  /** The cached state of the origin's list. Does not query the origin. */
   remembered(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
     return this.#lists.remembered(address)
   }
@@ -158,7 +161,7 @@ function always(): true {
   return true
 }
 
-const platform = z.object({ os: z.string(), arch: z.string() }).transform(({ os, arch }, context): Platform => {
+const platformSchema = z.object({ os: z.string(), arch: z.string() }).transform(({ os, arch }, context): Platform => {
   const parsed = toPlatform(os, arch)
   if (parsed !== undefined) return parsed
   context.addIssue({ code: 'custom', message: 'not a platform' })
@@ -169,10 +172,10 @@ const platform = z.object({ os: z.string(), arch: z.string() }).transform(({ os,
 export const StoredVersionEntry = z.object({
   version: storedVersion,
   protocols: z.array(z.string()),
-  platforms: z.array(platform),
+  platforms: z.array(platformSchema),
 })
 
-const storedVersions = z.object({
+const storedVersionsSchema = z.object({
   versions: z.array(StoredVersionEntry.extend({ spelling: z.string(), publishedAt: z.number().optional() })),
   warnings: z.array(z.string()),
   problems: z.array(z.string()),
@@ -180,5 +183,5 @@ const storedVersions = z.object({
 
 /** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
 export function parseStoredVersions(stored: unknown): ProviderVersions | undefined {
-  return storedVersions.safeParse(stored).data
+  return storedVersionsSchema.safeParse(stored).data
 }

@@ -63,7 +63,7 @@ export class ProviderRecords {
     if (names.length === 0) return NOTHING_CACHED
     const archives = await this.#readArchives(id)
     const release = await this.readRelease(id)
-    const frozen = (await this.readFreeze(id)) ?? freezeOf(archives)
+    const frozen = (await this.readFreeze(id)) ?? inferFreezeRecord(archives)
     return { release, frozen, archives: inService(archives, release) }
   }
 
@@ -100,7 +100,7 @@ export class ProviderRecords {
     return archives
   }
 
-  /** The trust record is written before the first signed release. If it was damaged since, a signed release replaces it. */
+  /** Rebuilds a damaged trust record from a signed release, which is always written after that record. */
   async #findSignedRelease(address: ProviderAddress): Promise<TrustRecord | undefined> {
     for (const version of await this.versions(address)) {
       const release = await this.readRelease({ address, version })
@@ -119,9 +119,8 @@ export class ProviderRecords {
 }
 
 /**
- * The archives that may be served with a release. Writing the release record is what puts a new generation in service: from
- * that moment on, archives of the previous generation with other bytes no longer count, even if a crash prevents their
- * records from being deleted.
+ * The archives that may be served with a release. Writing the release record activates a new generation. From then on,
+ * older archives with different bytes are ignored, even if a crash leaves their records behind.
  */
 export function inService(
   archives: ReadonlyMap<string, ArchiveRecord>,
@@ -132,8 +131,8 @@ export function inService(
   return new Map([...archives].filter(([platform, archive]) => !isRetired(platform, archive)))
 }
 
-/** The freeze record is written before the first archive. If it was damaged since, an archive replaces it. */
-function freezeOf(archives: ReadonlyMap<string, ArchiveRecord>): FreezeRecord | undefined {
+/** Rebuilds a damaged freeze record from an archive, which is always written after that record. */
+function inferFreezeRecord(archives: ReadonlyMap<string, ArchiveRecord>): FreezeRecord | undefined {
   for (const { generation, cachedAt } of archives.values()) return { format: 1, generation, pinnedAt: cachedAt }
   return undefined
 }
@@ -150,17 +149,15 @@ function versionKey({ address, version }: ReleaseId): RecordKey {
   return [...providerKey(address), 'versions', version]
 }
 
-/** Where the release record of a version is. */
 export function releaseKey(id: ReleaseId): RecordKey {
   return [...versionKey(id), 'release']
 }
 
-/** `pin` on disk: the name is older than the pins of operators, which are something else. */
+/** The record is called `pin` on disk. That name predates operators' pins, which are unrelated. */
 export function freezeKey(id: ReleaseId): RecordKey {
   return [...versionKey(id), 'pin']
 }
 
-/** Where the record of a cached archive is. */
 export function archiveKey(id: PackageId): RecordKey {
   return [...versionKey(id), 'archives', formatPlatform(id.platform)]
 }

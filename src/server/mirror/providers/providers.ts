@@ -56,9 +56,9 @@ export interface ProvidersParts {
 }
 
 /**
- * What clients can do with providers, whatever protocol they speak. This is the only class for providers that knows the
- * caller: each method first checks that the caller may see the version, and throws as `ifVisible` if not. The classes behind
- * it serve all callers alike.
+ * The provider operations for clients, independent of the protocol. This is the only provider class that knows the
+ * caller. Each method first checks that the caller may see the version, and otherwise throws like `runIfVisible`. The
+ * underlying classes treat all callers alike.
  */
 export class Providers {
   readonly #parts: ProvidersParts
@@ -67,18 +67,24 @@ export class Providers {
     this.#parts = parts
   }
 
-  /** The versions that a client may choose. @throws MirrorError as `ProviderLists.list` */
+  /**
+   * The versions that a client may choose.
+   * @throws the same errors as `ProviderVersionLists.list`
+   */
   async listVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
     const { cachedProviders, lists } = this.#parts
     return await listVisible<readonly Version[]>(view, { kind: 'provider', address }, call, {
       get: async () =>
-        within(cachedProviders.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+        limitToEpoch(cachedProviders.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
       versionsOf: (versions) => versions,
       keep: (_, visible) => [...visible],
     })
   }
 
-  /** The same versions with protocols, platforms and warnings. @throws MirrorError as `ProviderLists.describe` */
+  /**
+   * The same versions with protocols, platforms and warnings.
+   * @throws the same errors as `ProviderVersionLists.describe`
+   */
   async describeVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
     return await listVisible(view, { kind: 'provider', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
@@ -90,7 +96,10 @@ export class Providers {
     })
   }
 
-  /** What the origin tells people and tools about one version. @throws MirrorError as `VersionDetails.get` */
+  /**
+   * The origin's descriptive details of one version.
+   * @throws the same errors as `VersionDetailsCache.get`
+   */
   async describeVersion(view: View, id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.details.get(id, call))
     const { versions } = result.value
@@ -103,9 +112,8 @@ export class Providers {
   }
 
   /**
-   * The packages of one version for all platforms, cached or not. Never waits for an archive. Sealed: only cached packages.
-   * @throws MirrorError as `Releases.get`; the reason why the origin did not respond for a platform, if nothing else is known
-   *   about it
+   * Lists a version's packages for all platforms, or only the cached ones if sealed. Never waits for an archive.
+   * @throws the same errors as `ReleaseCache.get`; the origin's error for a platform about which nothing else is known
    */
   async listPackages(view: View, id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
     return await this.#ifVisible(view, id, call, () => this.#listPackages(id, call))
@@ -130,26 +138,35 @@ export class Providers {
         hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
       }
       const { digest, derived } = published
-      packages.push({ platform: parsePlatform(name), digest, derived, hashes: hashesOf(published, computed) })
+      packages.push({ platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) })
     }
     for (const [name, { digest }] of isSealed ? [] : inferred) {
       packages.push({ platform: parsePlatform(name), digest, hashes: [zipHash(digest)] })
     }
     const { isCurrent, ...rest } = result
-    return within(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
+    return limitToEpoch(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
   }
 
-  /** What the origin said about one package, for clients that authenticate it themselves. @throws MirrorError as `DownloadDocuments.get` */
+  /**
+   * The download metadata of one package, for clients that verify it themselves.
+   * @throws the same errors as `DownloadMetadataReader.get`
+   */
   async getDownload(view: View, id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
     return await this.#ifVisible(view, id, call, () => this.#parts.downloads.get(id, call))
   }
 
-  /** SHA256SUMS or a signature, byte for byte. @throws MirrorError as `DownloadDocuments.readChecksums` */
+  /**
+   * SHA256SUMS or a signature, byte for byte.
+   * @throws the same errors as `DownloadMetadataReader.readChecksums`
+   */
   async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
     return await this.#ifVisible(view, id, call, () => this.#parts.downloads.readChecksums(id, digest, call))
   }
 
-  /** The SHA256SUMS that covers all platforms of a program, or its signature. @throws MirrorError as `Releases.get`, `readChecksums` */
+  /**
+   * The SHA256SUMS that covers all platforms of a program, or its signature.
+   * @throws the same errors as `ReleaseCache.get`, `readChecksums`
+   */
   async readSigned(view: View, id: ReleaseId, file: keyof Checksums, call: Call): Promise<CacheResult<Uint8Array>> {
     const { releases, downloads } = this.#parts
     return await this.#ifVisible(view, id, call, async () => {
@@ -162,14 +179,20 @@ export class Providers {
     })
   }
 
-  /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */
+  /**
+   * Opens an archive, after downloading it if necessary. The caller disposes of it.
+   * @throws the same errors as `ArchiveCache.open`
+   */
   async openArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
     const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, call))
     if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return result
   }
 
-  /** As `openArchive`, but gives bytes that may already be served without waiting for the rest. @throws MirrorError as `Archives.follow` */
+  /**
+   * Like `openArchive`, but streams a running download if its bytes may already be served.
+   * @throws the same errors as `ArchiveCache.follow`
+   */
   async followArchive(
     view: View,
     id: PackageId,
@@ -181,22 +204,34 @@ export class Providers {
     return result
   }
 
-  /** What `openArchive` would give, without opening it. @throws MirrorError as `Archives.describe` */
+  /**
+   * Returns an archive's digest and size without opening it.
+   * @throws the same errors as `ArchiveCache.describe`
+   */
   async describeArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
     return await this.#ifVisible(view, id, call, () => this.#parts.archives.describe(id, call))
   }
 
-  /** Makes sure that an archive is cached, without opening it. @throws MirrorError as `Archives.get` */
+  /**
+   * Makes sure that an archive is cached, without opening it.
+   * @throws the same errors as `ArchiveCache.get`
+   */
   async getArchive(view: View, id: PackageId, options: ArchiveRequest): Promise<CacheResult<ArchiveRecord>> {
     return await this.#ifVisible(view, id, options.call, () => this.#parts.archives.get(id, options))
   }
 
-  /** The record of an archive if it is cached. @throws MirrorError as `Archives.find` */
+  /**
+   * The record of an archive if it is cached.
+   * @throws the same errors as `ArchiveCache.find`
+   */
   async findArchive(view: View, id: PackageId): Promise<ArchiveRecord | undefined> {
-    return await findVisible(view, itemOf(id), () => this.#parts.archives.find(id))
+    return await findVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
-  /** The digest that an archive must have. @throws MirrorError as `Archives.getDigest` */
+  /**
+   * The digest that an archive must have.
+   * @throws the same errors as `ArchiveCache.getDigest`
+   */
   async getArchiveDigest(view: View, id: PackageId, call: Call): Promise<Sha256> {
     const get = async (): Promise<CacheResult<Sha256>> => ({
       value: await this.#parts.archives.getDigest(id, call),
@@ -205,7 +240,10 @@ export class Providers {
     return (await this.#ifVisible(view, id, call, get)).value
   }
 
-  /** Every file that the origin published for a version. @throws MirrorError as `listPackages` */
+  /**
+   * Every file that the origin published for a version.
+   * @throws the same errors as `listPackages`
+   */
   async listPublishedFiles(view: View, id: ReleaseId, call: Call): Promise<PublishedFile[]> {
     const { releases, hashes } = this.#parts
     const { release } = (await this.#ifVisible(view, id, call, () => releases.get(id, call))).value
@@ -220,17 +258,23 @@ export class Providers {
     )
   }
 
-  /** All hashes of a cached archive, `zh:` first. Waits until `h1:` is computed. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * All hashes of a cached archive, `zh:` first. Waits until `h1:` is computed.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async hashArchive({ digest, address, version, platform }: ArchiveRecord): Promise<readonly PackageHash[]> {
     return [zipHash(digest), ...(await this.#parts.hashes.get(digest, `${address} ${version} ${platform}`))]
   }
 
-  /** What a lock file records for a package. Downloads the archive if necessary. @throws MirrorError as `getDownload`, `getArchive` */
+  /**
+   * The lock file hashes of a package. Downloads the archive if necessary.
+   * @throws the same errors as `getDownload` and `getArchive`
+   */
   async getLockHashes(view: View, id: PackageId, call: Call): Promise<CacheResult<LockHashes>> {
     const { sums } = (await this.getDownload(view, id, call)).value.checksums
     const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, call)).value).entries
     const { value: archive, outcome } = await this.getArchive(view, id, { call })
-    // An archive with directory entries has two. Lock files have the last one, which covers only the files.
+    // An archive with directory entries has two `h1:` hashes. Lock files use the last, which covers only the files.
     const h1 = (await this.hashArchive(archive)).findLast((hash) => hash.startsWith('h1:'))
     const zh = [...(files?.values() ?? [archive.digest])].map(zipHash)
     const platforms = [...(files?.keys() ?? [])].flatMap((name) => /_([a-z0-9]+_[a-z0-9]+)\.zip$/.exec(name)?.[1] ?? [])
@@ -247,21 +291,21 @@ export class Providers {
   }
 
   #ifVisible<T>(view: View, id: ReleaseId | PackageId, call: Call, work: () => Promise<CacheResult<T>>) {
-    const item = itemOf(id)
+    const item = toItemVersion(id)
     return ifVisible(view, item, call, () => ifParentLists(item, call, this.#parts, work))
   }
 }
 
-function itemOf(id: ReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
+function toItemVersion(id: ReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
   return { ...id, kind: 'provider' }
 }
 
 /** Computed hashes if there are any, otherwise those that the origin states. */
-function hashesOf({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] | undefined) {
+function listHashes({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] | undefined) {
   return [zipHash(digest), ...(computed ?? statedHashes.filter((hash) => hash.startsWith('h1:')))]
 }
 
 /** A result that is current at most until its epoch ends. */
-function within<T>(epoch: Epoch, result: CacheResult<T>): CacheResult<T> {
+function limitToEpoch<T>(epoch: Epoch, result: CacheResult<T>): CacheResult<T> {
   return alsoWhile(result, () => epoch.isCurrent)
 }

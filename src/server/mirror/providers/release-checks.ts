@@ -24,8 +24,8 @@ import {
 } from './release-fetch.ts'
 import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
 
-/** The pause before documents are fetched that no client waits for. */
-const LATER_MS = 1_000
+/** The delay before fetching metadata that no client is waiting for. */
+const DEFERRED_FETCH_DELAY_MS = 1_000
 
 /** What is known of a release since the origin was last queried for it. */
 export interface ReleaseCheck extends AcceptedRelease {
@@ -55,17 +55,17 @@ export interface ReleaseChecksParts extends ReleaseFetchParts {
   readonly log: Log
 }
 
-/** Queries origins about releases, once for all callers, records the responses, and remembers the last one of each release. */
+/** Queries origins for releases, once for all callers. Records the responses, and caches each release's last result. */
 export class ReleaseChecks {
   readonly #parts: ReleaseChecksParts
   readonly #recorder: ReleaseRecorder
   readonly #flights: SingleFlight<ReleaseCheck>
   readonly #confirmations: SingleFlight<Confirmation>
-  /** Fetches of the documents that a first response did not need. */
-  readonly #later = new SingleFlight<void>()
+  /** Fetches of the metadata that the first response did not need. */
+  readonly #deferredFetches = new SingleFlight<void>()
   /** One release of an origin at a time, so that these fetches do not exhaust its rate limit. */
-  readonly #turns = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
-  /** The running ones, without those that wait for their turn. */
+  readonly #originLimits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
+  /** The deferred fetches that are running, not those that are queued. */
   readonly #running = new Map<string, Promise<unknown>>()
   readonly #checks = new LRUCache<string, ReleaseCheck>({ max: 1_000 })
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 1_000 })
@@ -83,13 +83,13 @@ export class ReleaseChecks {
     return this.#checks.get(formatReleaseName(id))
   }
 
-  /** As `find`, also with the last failure. */
+  /** Like `find`, also with the last failure. */
   remembered(id: ReleaseId): RememberedCheck {
     const name = formatReleaseName(id)
     return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
   }
 
-  /** Forgets what is remembered of a release. */
+  /** Drops the cached check and failure of a release. */
   forget(id: ReleaseId): void {
     this.#checks.delete(formatReleaseName(id))
     this.#failures.delete(formatReleaseName(id))
@@ -100,10 +100,10 @@ export class ReleaseChecks {
   async idle(): Promise<void> {
     await this.#confirmations.idle()
     await this.#flights.idle()
-    await this.#later.idle()
+    await this.#deferredFetches.idle()
   }
 
-  /** As `Releases.review`. */
+  /** See `ReleaseCache.refetch`. */
   async review(id: ReleaseId, { hops, replace }: { hops: readonly string[]; replace: boolean }): Promise<ReleaseCheck> {
     const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
@@ -112,7 +112,7 @@ export class ReleaseChecks {
     return await done
   }
 
-  /** Starts a check, or joins it. A check of all documents is a flight of its own: one document would not be enough. */
+  /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
   ask(id: ReleaseId, { call, documents }: { call: Call; documents: 'needed' | 'all' }): Flight<ReleaseCheck> {
     const name = formatReleaseName(id)
     return this.#flights.run(
@@ -122,7 +122,7 @@ export class ReleaseChecks {
     )
   }
 
-  /** Fetches the document of a package of which only the digest is known, and records it. It may be on its way already. */
+  /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
   async getDocument(id: PackageId, call: Call): Promise<KnownRelease> {
     const { hops, deadline, leaving } = call
     const running = this.#running.get(formatReleaseName(id))
@@ -130,17 +130,17 @@ export class ReleaseChecks {
     const { release } = await this.#parts.cachedProviders.find(id)
     if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
-      const question = { cached: await this.#parts.cachedProviders.find(id), hops, abandoned }
-      const first = await fetchPackage(id, { ...question, checksums: 'stored' }, this.#parts)
+      const request = { cached: await this.#parts.cachedProviders.find(id), hops, abandoned }
+      const first = await fetchPackage(id, { ...request, checksums: 'stored' }, this.#parts)
       // The release may have new files or a new key.
       const { listed, offered } =
         first.offered.refused.length > 0
-          ? await fetchPackage(id, { ...question, checksums: 'current' }, this.#parts)
+          ? await fetchPackage(id, { ...request, checksums: 'current' }, this.#parts)
           : first
       const problem = problemsOf(offered, id).get(formatPlatform(id.platform))
       if (problem !== undefined) throw problem
       const accepted = await this.#recorder.accept(id.address, listed, offered)
-      return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
+      return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
     }
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, leaving)
     // A request that others have given up waiting for may hang, while a new one would get a response.
@@ -152,8 +152,8 @@ export class ReleaseChecks {
   }
 
   /**
-   * Replaces the derived document of a package with the origin's own. If the origin is slow or down, the derived one stays.
-   * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and then does not explain why in time
+   * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
+   * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
    */
   async confirm(id: PackageId, call: Call): Promise<KnownRelease | undefined> {
     const { done, ageMs } = this.#confirmations.run(
@@ -164,50 +164,50 @@ export class ReleaseChecks {
     if (!(await settledWithin(done, this.#parts.freshness().graceMs - ageMs))) return undefined
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     if (known !== 'contradicted') return known
-    // Only the other documents show whether the fault is that of one platform or of the whole release.
+    // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
     return (await waitFor(this.ask(id, { call, documents: 'all' }).done, call.deadline.signal, awaited(id))).known
   }
 
-  async #confirm(id: PackageId, question: Omit<ReleaseQuestion, 'documents'>): Promise<Confirmation> {
+  async #confirm(id: PackageId, request: Omit<ReleaseQuestion, 'documents'>): Promise<Confirmation> {
     const cached = await this.#parts.cachedProviders.find(id)
-    const { listed, offered } = await fetchPackage(id, { ...question, cached, checksums: 'stored' }, this.#parts)
+    const { listed, offered } = await fetchPackage(id, { ...request, cached, checksums: 'stored' }, this.#parts)
     if (offered.absent.length + offered.refused.length > 0) return 'contradicted'
     if (offered.packages.length === 0) return undefined
     const accepted = await this.#recorder.accept(id.address, listed, offered)
-    // Replacing a derived document is not a check of the release.
+    // Replacing derived metadata is not a check of the release.
     const last = accepted.changed || accepted.unsaved ? undefined : this.find(id)
-    if (last === undefined) return this.#remember(id, { ...accepted, confirmedAt: accepted.at }).known
-    return this.#remember(id, { ...last, known: knownRelease(accepted.known.release, last.known) }).known
+    if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at }).known
+    return this.#cacheResult(id, { ...last, known: knownRelease(accepted.known.release, last.known) }).known
   }
 
-  /** Fetches the documents that the first response did not need and that cannot be derived, soon, while no client waits for them. */
-  #fetchOthers(id: ReleaseId, hops: readonly string[]): void {
+  /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */
+  #fetchDeferred(id: ReleaseId, hops: readonly string[]): void {
     const { shutdown, log } = this.#parts
     const { hostname } = id.address
     const release = formatReleaseName(id)
-    const turn = this.#turns.get(hostname) ?? new ConcurrencyLimit(1)
-    this.#turns.set(hostname, turn)
+    const limit = this.#originLimits.get(hostname) ?? new ConcurrencyLimit(1)
+    this.#originLimits.set(hostname, limit)
     const work = async (abandoned: AbortSignal): Promise<void> => {
-      await sleep(LATER_MS, undefined, { signal: abandoned, ref: false })
+      await sleep(DEFERRED_FETCH_DELAY_MS, undefined, { signal: abandoned, ref: false })
       if ((await this.#parts.cachedProviders.find(id)).release?.complete) return
       const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
       this.#running.set(release, fetching)
       await fetching.finally(() => this.#running.delete(release))
     }
-    const { done } = this.#later.run(release, (_, abandoned) => turn.run(() => work(abandoned)), shutdown)
+    const { done } = this.#deferredFetches.run(release, (_, abandoned) => limit.run(() => work(abandoned)), shutdown)
     done.catch((error: unknown) => {
       if (!shutdown.aborted) log.info({ release, err: error }, 'could not fetch all metadata of a release yet')
     })
   }
 
   /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
-  async #check(id: ReleaseId, question: ReleaseQuestion): Promise<ReleaseCheck> {
+  async #check(id: ReleaseId, request: ReleaseQuestion): Promise<ReleaseCheck> {
     const name = formatReleaseName(id)
     const { now, log, cachedProviders } = this.#parts
     try {
-      return await this.#fetch(id, question)
+      return await this.#fetch(id, request)
     } catch (error) {
-      if (!isMirrorError(error) || question.abandoned.aborted) throw error
+      if (!isMirrorError(error) || request.abandoned.aborted) throw error
       this.#failures.set(name, { at: now(), error })
       const cached = await cachedProviders.find(id)
       const before = this.#checks.get(name)
@@ -217,22 +217,22 @@ export class ReleaseChecks {
       if (isNotFound(error) && cached.frozen === undefined) throw error
       log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
       const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
-      return this.#remember(id, { known, at: now(), failure: error, confirmedAt })
+      return this.#cacheResult(id, { known, at: now(), failure: error, confirmedAt })
     }
   }
 
-  /** What the origin says now, authenticated and recorded. */
-  async #fetch(id: ReleaseId, question: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
+  /** Fetches, authenticates and records the origin's current release. */
+  async #fetch(id: ReleaseId, request: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
     const cached = await this.#parts.cachedProviders.find(id)
     const comparedAt = this.find(id)?.comparedAt ?? 0
-    const fetched = await fetchRelease(id, { ...question, cached, comparedAt }, this.#parts)
+    const fetched = await fetchRelease(id, { ...request, cached, comparedAt }, this.#parts)
     // An abandoned response may lack parts that the origin would have given.
-    question.abandoned.throwIfAborted()
+    request.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
       // The response confirms a record that may have been purged since.
-      if ((await this.#parts.cachedProviders.find(id)).release === undefined) return await this.#fetch(id, question)
+      if ((await this.#parts.cachedProviders.find(id)).release === undefined) return await this.#fetch(id, request)
       const at = this.#parts.now()
-      return this.#remember(id, {
+      return this.#cacheResult(id, {
         known: knownRelease(fetched.unchanged),
         at,
         confirmedAt: at,
@@ -241,12 +241,12 @@ export class ReleaseChecks {
     }
     const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
     const isPartial = fetched.offered.unanswered.some(({ isDeferred }) => isDeferred)
-    if (isPartial && !accepted.known.release.complete) this.#fetchOthers(id, question.hops)
+    if (isPartial && !accepted.known.release.complete) this.#fetchDeferred(id, request.hops)
     const matches = accepted.changed?.adopted !== false && !accepted.unsaved && fetched.offered.packages.length > 0
-    return this.#remember(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
+    return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
   }
 
-  #remember(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
+  #cacheResult(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
     this.#checks.set(formatReleaseName(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
     this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
@@ -255,7 +255,6 @@ export class ReleaseChecks {
   }
 }
 
-/** What a caller waits for, and from which origin. */
 export function awaited(id: ReleaseId): OriginWork {
   return { name: formatReleaseName(id), hostname: id.address.hostname }
 }

@@ -4,8 +4,8 @@ import type { PublishedPlatform } from '../../../terraform/protocol/release-clai
 import { type AuthenticatedRelease, hashesFor } from '../../../terraform/verify/authenticate-release.ts'
 
 /**
- * Completes a release of which one document was fetched. The others differ only in the file's name and digest, which are in the
- * verified SHA256SUMS, and in its URL. If the URLs cannot be predicted, the release stays as it is.
+ * Completes a release from one platform's metadata. The other platforms differ only in their URL, and in the file name
+ * and digest from the verified SHA256SUMS. If the URLs cannot be predicted, the release is returned unchanged.
  */
 export function deriveDocuments(offered: AuthenticatedRelease): AuthenticatedRelease {
   const sample = offered.packages[0]?.published
@@ -23,7 +23,7 @@ export function deriveDocuments(offered: AuthenticatedRelease): AuthenticatedRel
   return { ...offered, packages, unanswered: [] }
 }
 
-/** False if the archive's URL has a part that SHA256SUMS does not share and that may be its own, such as an ID or a signature. */
+/** False if the archive's URL has a possibly unique part that the SHA256SUMS URL lacks, such as an ID or signature. */
 function hasPredictableUrl({ platform, archiveUrl, document, documentUrl }: PublishedPlatform): boolean {
   const archive = URL.parse(archiveUrl)
   const sums = typeof document.shasums_url === 'string' ? URL.parse(document.shasums_url, documentUrl) : null

@@ -23,10 +23,10 @@ import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform
 import { isSameEvidence } from './release-growth.ts'
 import { checksumsOf, type Release } from './release-record.ts'
 
-/** After that, clients get the platforms whose documents have arrived, and those that their checksums name. */
+/** After this time, clients get the platforms whose metadata has arrived, and those that the checksums name. */
 export const PATIENCE_MS = 6_500
-/** The documents of more platforms than this are not all fetched before the first response. */
-const MAX_PLATFORMS_AT_ONCE = 4
+/** With more platforms than this, not all of their metadata is fetched before the first response. */
+const MAX_EAGER_PLATFORMS = 4
 
 export interface ReleaseFetchParts {
   readonly cachedProviders: CachedProviders
@@ -44,33 +44,36 @@ export interface ReleaseQuestion {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   /**
-   * `needed`: as few as possible to know all platforms with their digests. `all`: even if the release is known to be complete.
-   * `later`: all, and no client is waiting.
+   * Which platforms' metadata to fetch.
+   * - `needed`: as few as possible to know the digests of all platforms.
+   * - `all`: all, even if the release is known to be complete.
+   * - `later`: all, and no client is waiting.
    */
   readonly documents: 'needed' | 'all' | 'later'
   /** Fires when no one is interested in the response any more. */
   readonly abandoned: AbortSignal
 }
 
-/** What the origin says about a version: nothing new, or authenticated documents that are not accepted yet. */
+/** Either the unchanged release, or authenticated metadata that is not accepted yet. */
 type FetchedRelease =
   | { readonly unchanged: Release; readonly comparedAt: number }
   | { readonly unchanged?: undefined; readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }
 
 /**
- * Fetches one version from its origin: its entry in the list, then documents of its platforms with SHA256SUMS and signature,
- * and authenticates them. Writes nothing. One document is often enough, because SHA256SUMS has the digests of all platforms:
- * origins limit the rate of requests, and some have dozens of platforms. A complete and frozen release can only have grown, so
- * one document also shows whether it has. For `releasesForMs` after `comparedAt`, the version list alone is enough.
- * @throws MirrorError `NOT_CACHED` if sealed; `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
+ * Fetches and authenticates a version's list entry, download metadata, SHA256SUMS and signature. Writes nothing.
+ * Origins have rate limits, and some have dozens of platforms. One platform's metadata is often enough, because
+ * SHA256SUMS has all digests. It also shows whether a complete, frozen release has grown, which is its only allowed
+ * change. For `releasesForMs` after `comparedAt`, the version list alone is enough.
+ * @throws MirrorError `NOT_CACHED` if sealed; `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`,
+ *   `UPSTREAM_*`
  */
 export async function fetchRelease(
   id: ReleaseId,
-  { cached, comparedAt, documents, ...question }: ReleaseQuestion & { cached: CachedVersion; comparedAt: number },
+  { cached, comparedAt, documents, ...options }: ReleaseQuestion & { cached: CachedVersion; comparedAt: number },
   parts: ReleaseFetchParts,
 ): Promise<FetchedRelease> {
-  const patienceMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
-  const request = await openRequest(id, { ...question, patienceMs }, parts)
+  const maxWaitMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
+  const request = await createMetadataRequest(id, { ...options, maxWaitMs }, parts)
   const { listed } = request
   // The checksums of a program are all that there is to fetch.
   if (findProgramAt(id.address.hostname))
@@ -80,27 +83,30 @@ export async function fetchRelease(
   if (probe !== undefined) {
     if (await isListEnough(request, comparedAt, parts)) return { unchanged: probe.release, comparedAt }
     const response = await fetchDocuments(request, [probe.platform])
-    if (confirms(response, probe.release)) return { unchanged: probe.release, comparedAt: parts.now() }
-  } else if (documents === 'needed' && platforms.length > MAX_PLATFORMS_AT_ONCE) {
+    if (matchesRecord(response, probe.release)) return { unchanged: probe.release, comparedAt: parts.now() }
+  } else if (documents === 'needed' && platforms.length > MAX_EAGER_PLATFORMS) {
     const offered = await fetchAnyDocument(request, platforms)
     if (offered !== undefined) return { listed, offered: cached.release ? offered : deriveDocuments(offered) }
   }
   return { listed, offered: await fetchDocuments(request, platforms, { extend: true }) }
 }
 
-interface PackageQuestion extends Omit<ReleaseQuestion, 'documents'> {
+interface PackageFetchRequest extends Omit<ReleaseQuestion, 'documents'> {
   readonly cached: CachedVersion
-  /** Which SHA256SUMS and signature authenticate the document. */
+  /** Which SHA256SUMS and signature authenticate the metadata. */
   readonly checksums: 'stored' | 'current'
 }
 
-/** Fetches and authenticates the document of one platform. Writes nothing. @throws MirrorError as `fetchRelease` */
+/**
+ * Fetches and authenticates the metadata of one platform. Writes nothing.
+ * @throws the same errors as `fetchAndVerifyRelease`
+ */
 export async function fetchPackage(
   { platform, ...id }: PackageId,
-  { cached, checksums, ...question }: PackageQuestion,
+  { cached, checksums, ...options }: PackageFetchRequest,
   parts: ReleaseFetchParts,
 ): Promise<{ readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }> {
-  const request = await openRequest(id, { ...question, patienceMs: PATIENCE_MS }, parts)
+  const request = await createMetadataRequest(id, { ...options, maxWaitMs: PATIENCE_MS }, parts)
   const { listed } = request
   const others = unionOfPlatforms(listed.platforms, cached.release).filter((other) => !isSamePlatform(other, platform))
   if (checksums === 'current')
@@ -114,34 +120,34 @@ export async function fetchPackage(
   return { listed, offered: await fetchDocuments(request, [platform], { deferred: others, stored }) }
 }
 
-async function openRequest(
+async function createMetadataRequest(
   id: ReleaseId,
-  { hops, abandoned, patienceMs }: Omit<ReleaseQuestion, 'documents'> & { readonly patienceMs: number },
+  { hops, abandoned, maxWaitMs }: Omit<ReleaseQuestion, 'documents'> & { readonly maxWaitMs: number },
   parts: ReleaseFetchParts,
 ): Promise<DocumentsRequest> {
   const { address, version } = id
   const upstream = parts.upstreamFor(address.hostname)
   if (upstream === undefined) throw notCached(formatReleaseName(id))
   const deadline = createDeadline(parts.freshness().refreshForMs)
-  const patience = AbortSignal.timeout(patienceMs)
+  const patience = AbortSignal.timeout(maxWaitMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
   // The URLs of a program follow from its version, so an outage of the list does not matter.
   const listed = findProgramAt(address.hostname)
     ? { version, spelling: version, protocols: [], platforms: [] }
     : await parts.lists.getVersion(id, { deadline, hops, leaving: abandoned })
-  const authenticate = (claim: ReleaseClaim) => authenticateClaim(id, claim, parts)
+  const authenticate = (unverified: ReleaseClaim) => authenticateClaim(id, unverified, parts)
   return { upstream, address, listed, patience, deadline, signal, hops, authenticate }
 }
 
-/** Decides what of a claim can be believed, by the rules for its origin. What is wrong with it is part of the result. */
+/** Verification failures are returned as part of the result. */
 export async function authenticateClaim(
   { address, version }: ReleaseId,
-  claim: ReleaseClaim,
+  unverified: ReleaseClaim,
   { cachedProviders, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await cachedProviders.findTrust(address)) !== undefined }
   const program = findProgramAt(address.hostname)
-  const bound = program ? bindClaim(claim, program, version, programKeys(program)) : claim
+  const bound = program ? bindClaim(unverified, program, version, programKeys(program)) : unverified
   return authenticateRelease(bound, rules, new Date(now()))
 }
 
@@ -164,7 +170,7 @@ async function isListEnough({ address, listed }: DocumentsRequest, comparedAt: n
   return failure === undefined && isYoung(parts.now() - (found?.at ?? 0), freshForMs)
 }
 
-function confirms({ packages }: AuthenticatedRelease, { platforms }: Release): boolean {
+function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: Release): boolean {
   const isKnown = (offered: (typeof packages)[number]): boolean =>
     isSameEvidence(platforms[formatPlatform(offered.published.platform)], offered)
   return packages.length > 0 && packages.every(isKnown)

@@ -10,7 +10,7 @@ import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { CachedVersion } from './provider-records.ts'
 import { allChecksums, checksumsOf, type Release, type ReleasePackage } from './release-record.ts'
 
-/** How many outdated checksum files a record remembers, for clients that read a document before the release changed. */
+/** A record keeps this many outdated checksum files, for clients that read metadata before the release changed. */
 export const MAX_OUTDATED = 32
 
 /** An authenticated release that may become the record of its version. */
@@ -47,14 +47,14 @@ export interface ChangedFile {
 /** Every known file that a candidate changes or drops. */
 export function findChangedFiles({ cached, offered }: Candidate): ChangedFile[] {
   const files = offeredFiles(offered)
-  // A missing SHA256SUMS, or one of several, says nothing about its files: only a whole response can drop one.
+  // Only a complete response can drop a file. Otherwise the file may be in a SHA256SUMS that was not fetched.
   const { filenames, refused, unanswered } = offered
-  const isWhole = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
+  const isComplete = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
   const changed = new Map<string, ChangedFile>()
   // Archives count too, because the release record may have been damaged.
   for (const { filename, digest } of [...(cached.release?.files ?? []), ...cached.archives.values()]) {
     const now = files.get(filename)
-    if (now === digest || (now === undefined && !isWhole)) continue
+    if (now === digest || (now === undefined && !isComplete)) continue
     changed.set(filename, { filename, held: digest, offered: now })
   }
   return [...changed.values()]
@@ -81,7 +81,7 @@ export function createRelease(candidate: Candidate): ReleaseWithEvidence {
     const name = formatPlatform(each.published.platform)
     platforms[name] = keepSignature(createPackage(each, evidence), grown?.platforms[name])
   }
-  // The origin's response for one platform overrules a derived document. A fault of the whole release does not.
+  // The origin's response for one platform overrides derived metadata. A fault of the whole release does not.
   for (const { platform } of offered.packages.length > 0 ? [...offered.absent, ...offered.refused] : []) {
     const name = formatPlatform(platform)
     if (platforms[name]?.derived && !cached.archives.has(name)) delete platforms[name]
@@ -105,7 +105,7 @@ export function createRelease(candidate: Candidate): ReleaseWithEvidence {
   return { release, evidence }
 }
 
-/** The highest generation in any record of the version, because the release record may have been lost. 0 without records. */
+/** Checks all records of the version, because the release record may have been lost. 0 if there are none. */
 export function lastGeneration({ release, frozen, archives }: CachedVersion): number {
   const generations = [...archives.values()].map(({ generation }) => generation)
   return Math.max(release?.generation ?? 0, frozen?.generation ?? 0, ...generations)
@@ -119,21 +119,21 @@ function outdatedChecksums(previous: Release | undefined, next: Release): Sha256
 }
 
 /**
- * True if the document of a platform, and the files that it leads to, say nothing that is not recorded. URLs are not
- * compared, because signed ones differ in every response.
+ * True if a platform's metadata and verification files are already recorded. URLs are not compared, because signed URLs
+ * differ in every response.
  */
 export function isSameEvidence(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
   if (recorded === undefined) return false
   const now = keepSignature(createPackage(offered, new Map()), recorded)
-  const facts = (each: ReleasePackage): string => {
+  const comparable = (each: ReleasePackage): string => {
     const { authentication, signingKeys, packages, protocols } = each
     const { digest, rule } = authentication
     return JSON.stringify([digest, rule, checksumsOf(each), signingKeys, packages, protocols])
   }
-  return facts(recorded) === facts(now)
+  return comparable(recorded) === comparable(now)
 }
 
-/** An unsigned release is accepted without its signature file, so a file that is missing this time is kept from before. */
+/** An unsigned release is accepted without its signature file, so keep the earlier file if it is missing now. */
 function keepSignature(now: ReleasePackage, recorded: ReleasePackage | undefined): ReleasePackage {
   if (recorded === undefined || now.authentication.rule !== 'unsigned-checksums') return now
   const before = checksumsOf(recorded)
@@ -148,7 +148,7 @@ export function isSameRelease(previous: Release | undefined, next: Release): boo
   return comparable(previous) === comparable(next)
 }
 
-/** Keys and `packages` are large and the same in the documents of all platforms, so they become blobs of their own. */
+/** Keys and `packages` are large and the same for all platforms, so they are stored as separate blobs. */
 function createPackage(offered: AuthenticatedPackage, evidence: Map<Sha256, Uint8Array>): ReleasePackage {
   const { published, digest, authentication, statedHashes } = offered
   const { signing_keys: signingKeys, packages, ...document } = published.document

@@ -5,12 +5,12 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { packageHash, sha256, version } from '../../cache/stored-record.ts'
 
-/*
- * The durable JSON records of a release and its archives. A record is always written as a whole. `format` lets a later version
- * of the program read or reject it.
+/**
+ * The JSON records of a release and its archives on disk. A record is always written as a whole. `format` lets a later
+ * version of the mirror read or reject it.
  */
 
-const signer = z.object({
+const signerSchema = z.object({
   keyId: z.string(),
   fingerprint: z.string(),
   userId: z.string(),
@@ -20,7 +20,13 @@ const signer = z.object({
 })
 
 const authentication: z.ZodType<Authentication> = z.discriminatedUnion('rule', [
-  z.object({ rule: z.literal('signed-checksums'), digest: sha256, sums: sha256, signature: sha256, signer }),
+  z.object({
+    rule: z.literal('signed-checksums'),
+    digest: sha256,
+    sums: sha256,
+    signature: sha256,
+    signer: signerSchema,
+  }),
   z.object({
     rule: z.literal('unsigned-checksums'),
     digest: sha256,
@@ -31,36 +37,36 @@ const authentication: z.ZodType<Authentication> = z.discriminatedUnion('rule', [
   z.object({ rule: z.literal('stated-checksum'), digest: sha256, lockFile: z.literal(true).exactOptional() }),
 ])
 
-const jsonObject = z.record(z.string(), z.unknown()) as unknown as z.ZodType<JsonObject>
+const jsonObjectSchema = z.record(z.string(), z.unknown()) as unknown as z.ZodType<JsonObject>
 
-const releasePackage = z.object({
+const releasePackageSchema = z.object({
   filename: z.string().min(1),
   digest: sha256,
   archiveUrl: z.string(),
   protocols: z.array(z.string()),
   statedHashes: z.array(packageHash),
   authentication,
-  /** The download document as given, without `signing_keys` and `packages`, which are blobs. */
-  document: jsonObject,
+  /** The origin's download metadata, without `signing_keys` and `packages`, which are blobs. */
+  document: jsonObjectSchema,
   documentUrl: z.string(),
-  /** Set while `document` is derived from the one at `documentUrl`. The digest is verified, but `archiveUrl` is a prediction. */
+  /**
+   * Set while `document` is derived from the response at `documentUrl`. The digest is verified, but `archiveUrl` is a
+   * prediction.
+   */
   derived: z.literal(true).exactOptional(),
-  /** Blob: `signing_keys` of the document as JSON text; undefined if it had none. */
+  /** Blob: `signing_keys` of the metadata as JSON text, if it had any. */
   signingKeys: sha256.optional(),
   /**
-   * Blob: `packages` of the document as JSON text; undefined if it had none. No one signs it, so it is recorded only if the
-   * origin itself told this mirror, and left out of records from other sources.
+   * Blob: `packages` of the metadata as JSON text, if it had any. The field is unsigned, so it is recorded only if it
+   * came directly from the origin.
    */
   packages: sha256.optional(),
 })
 
 /** One package of a release: what the origin published for one platform, and how it was authenticated. */
-export type ReleasePackage = z.infer<typeof releasePackage>
+export type ReleasePackage = z.infer<typeof releasePackageSchema>
 
-/**
- * What the origin said about one version, for every platform, authenticated. SHA256SUMS, signatures and keys are blobs that it
- * refers to.
- */
+/** The authenticated metadata of one version, for all platforms. SHA256SUMS, signatures and keys are separate blobs. */
 export const Release = z.object({
   format: z.literal(1),
   address: z.string(),
@@ -76,19 +82,19 @@ export const Release = z.object({
   /** True if every platform that was requested is in `platforms`. */
   complete: z.boolean(),
   /** By `OS_ARCH`. */
-  platforms: z.record(z.string(), releasePackage),
-  /** Blobs: SHA256SUMS and signatures that earlier documents of this version named, the newest last. */
+  platforms: z.record(z.string(), releasePackageSchema),
+  /** Blobs: SHA256SUMS and signatures that earlier metadata of this version named, the newest last. */
   outdatedChecksums: z.array(sha256).exactOptional(),
 })
 export type Release = z.infer<typeof Release>
 
-/** The blobs of the SHA256SUMS and its signature that a document names. */
+/** The blobs of a package's SHA256SUMS and its signature. */
 export interface Checksums {
   readonly sums?: Sha256
   readonly signature?: Sha256
 }
 
-/** The checksum files that a package was authenticated with; empty if its document names no SHA256SUMS. */
+/** The checksum files that a package was authenticated with. Empty if its metadata names no SHA256SUMS. */
 export function checksumsOf({ authentication }: Pick<ReleasePackage, 'authentication'>): Checksums {
   if (authentication.rule === 'stated-checksum') return {}
   const { sums, signature } = authentication
@@ -108,7 +114,7 @@ export function evidenceOf(release: Release): Set<Sha256> {
   return new Set([...named, ...allChecksums(release), ...outdatedChecksums])
 }
 
-/** Every SHA256SUMS and signature that the documents of a release name. */
+/** Every SHA256SUMS and signature that the metadata of a release names. */
 export function allChecksums(release: Release): Set<Sha256> {
   return new Set(
     Object.values(release.platforms)

@@ -24,20 +24,20 @@ import {
 } from './release-growth.ts'
 import type { ReleaseReplacement } from './release-replacement.ts'
 
-/** A release that could not be written. Until it can be, documents are rendered from the evidence in memory. */
+/** A release that could not be written. Until it can be, responses use the verification files in memory. */
 export interface Unsaved {
   readonly error: MirrorError
   readonly evidence: Evidence
 }
 
-/** What is known of a release after a claim about it was accepted. */
+/** The state of a release after new metadata for it was accepted. */
 export interface AcceptedRelease {
   readonly known: KnownRelease
   /** Milliseconds since 1970. */
   readonly at: number
   /** Set if the release could not be written; the next request tries again. */
   readonly unsaved?: Unsaved | undefined
-  /** Known files that the claim changes, and whether the change was adopted. `error` names the first of them. */
+  /** Known files that the new metadata changes, and whether the change was adopted. `error` names the first file. */
   readonly changed?: { readonly files: readonly ChangedFile[]; readonly adopted: boolean; readonly error: MirrorError }
 }
 
@@ -59,8 +59,8 @@ export interface ReleaseRecorderParts {
 }
 
 /**
- * Writes release records. The first copy wins: once an archive of a version is cached, its release may gain files, but no
- * known file may change.
+ * Writes release records. The first copy wins: once any archive of a version is cached, its release can gain files, but
+ * existing files must not change.
  */
 export class ReleaseRecorder {
   readonly #parts: ReleaseRecorderParts
@@ -70,10 +70,10 @@ export class ReleaseRecorder {
   }
 
   /**
-   * Adds what is new in an authenticated release to the record of its version, wherever the release comes from. With
-   * `replace`, known files may change: the new generation then takes the place of the old one.
-   * @throws MirrorError the reason why nothing of the release can be used; `RELEASE_CHANGED` if it contradicts cached
-   *   archives whose release record was lost; `STORAGE_*` if a replacement cannot be written: then the old generation stays
+   * Merges an authenticated release from any source into its version's record. With `replace`, known files may change,
+   * and a new generation replaces the old one.
+   * @throws MirrorError the cause if no platform is usable; `RELEASE_CHANGED` if the release contradicts cached
+   *   archives whose release record was lost; `STORAGE_*` if a replacement cannot be written (the old generation stays)
    */
   async accept(
     address: ProviderAddress,
@@ -82,7 +82,7 @@ export class ReleaseRecorder {
     { replace = false } = {},
   ): Promise<AcceptedRelease> {
     const id = { address, version: listed.version }
-    report(formatReleaseName(id), offered, this.#parts)
+    reportVerification(formatReleaseName(id), offered, this.#parts)
     using version = await this.#parts.cachedProviders.lock(id)
     const { cached } = version
     const at = this.#parts.now()
@@ -141,7 +141,7 @@ export class ReleaseRecorder {
     this.#parts.observer.releaseChanged(adopted ? undefined : formatReleaseName(id))
   }
 
-  /** Writes evidence before trust, and trust before the release: a crash in between leaves nothing wrong. */
+  /** Writes the verification files, the trust record and the release in that order, so that a crash is harmless. */
   async #save(locked: LockedVersion, { release, evidence }: ReleaseWithEvidence): Promise<void> {
     const { cachedProviders, holds, blobs } = this.#parts
     const { address } = locked.id
@@ -168,16 +168,16 @@ export class ReleaseRecorder {
 }
 
 /** Counts and logs the result of authenticating a release. */
-function report(
+function reportVerification(
   release: string,
   { packages, refused, unanswered, absent, notes }: AuthenticatedRelease,
   { observer, log }: Pick<ReleaseRecorderParts, 'observer' | 'log'>,
 ): void {
   for (const { authentication } of packages) observer.judged(authentication.rule)
   for (const { error } of refused) observer.judged(error.code)
-  warnOnce(refused, (line) => log.warn({ release, ...line }, 'rejected platforms of a release'))
+  warnOncePerCode(refused, (line) => log.warn({ release, ...line }, 'rejected platforms of a release'))
   const failed = unanswered.filter(({ isDeferred }) => !isDeferred)
-  warnOnce(failed, (line) => log.warn({ release, ...line }, 'no response for platforms of a release'))
+  warnOncePerCode(failed, (line) => log.warn({ release, ...line }, 'no response for platforms of a release'))
   for (const { platform, detail } of absent) {
     log.info({ release, platform: formatPlatform(platform), detail }, 'the origin does not publish a listed platform')
   }
@@ -185,12 +185,12 @@ function report(
 }
 
 /** One line for all platforms with the same problem, because most problems concern the whole release. */
-function warnOnce(
+function warnOncePerCode(
   problems: readonly { platform: Platform; error: MirrorError }[],
   warn: (line: { platforms: string; code: string; err: MirrorError | undefined }) => void,
 ): void {
-  for (const [code, alike] of Map.groupBy(problems, ({ error }) => error.code)) {
-    const platforms = alike.map(({ platform }) => formatPlatform(platform)).join(' ')
-    warn({ platforms, code, err: alike[0]?.error })
+  for (const [code, group] of Map.groupBy(problems, ({ error }) => error.code)) {
+    const platforms = group.map(({ platform }) => formatPlatform(platform)).join(' ')
+    warn({ platforms, code, err: group[0]?.error })
   }
 }

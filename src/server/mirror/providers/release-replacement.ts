@@ -19,12 +19,12 @@ export interface ReleaseReplacementParts {
   readonly log: Log
 }
 
-const Intent = z.object({ format: z.literal(1), generation: z.number().int().positive(), at: z.string() })
+const intentSchema = z.object({ format: z.literal(1), generation: z.number().int().positive(), at: z.string() })
 
 /**
- * Replaces one generation of a frozen version by the next. It happens at one moment, when the release record is written: a
- * crash before it leaves the old generation, and a crash after it the new one, with archives of the old one that are not
- * served any more. A record `replacements/…` tells the next process to remove those.
+ * Replaces one generation of a frozen version with the next. Writing the release record is the commit point. A crash
+ * before it leaves the old generation. A crash after it leaves the new one, and old archives that are no longer served.
+ * A record in `replacements/…` tells the next process to remove those archives.
  */
 export class ReleaseReplacement {
   readonly #parts: ReleaseReplacementParts
@@ -34,9 +34,9 @@ export class ReleaseReplacement {
   }
 
   /**
-   * Puts `next` in service. `save` must write it, or throw. If an old archive cannot be removed, that is logged,
-   * and the next start tries again.
-   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what `save` throws. Then the old generation stays
+   * Puts `next` in service. `save` must write it, or throw. If an old archive cannot be removed, that is logged, and
+   * the next start tries again.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `save`. Then the old generation stays
    */
   async carryOut(version: LockedVersion, next: Release, save: () => Promise<void>): Promise<void> {
     const { records, log } = this.#parts
@@ -51,13 +51,16 @@ export class ReleaseReplacement {
     await this.#retire(version, next, at)
   }
 
-  /** Finishes replacements that a crash interrupted. Call it once, before serving. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Finishes replacements that a crash interrupted. Call it once, before serving.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   async resume(): Promise<void> {
     const { cachedProviders, records, log } = this.#parts
     for await (const key of keysBelow(records, ['replacements'], 4)) {
       const [, hostname = '', namespace = '', type = '', name = ''] = key
       const version = parseVersion(name)
-      const intent = Intent.safeParse(await records.get(key)).data
+      const intent = intentSchema.safeParse(await records.get(key)).data
       if (version === undefined || intent === undefined) continue
       const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
       using locked = await cachedProviders.lock(id)

@@ -38,14 +38,14 @@ export interface PublishedPackage {
 }
 
 /**
- * The releases of providers: what their origins say about each version, authenticated. A fresh release is used from the
- * cache. An old one is checked with its origin, once for all callers, and used stale if the origin is slow or down.
+ * Caches the authenticated metadata of provider versions. An expired release is revalidated with its origin, once for
+ * all callers, and served stale if the origin is slow or down.
  */
 export class Releases {
   readonly #parts: ReleasesParts
   readonly #recorder: ReleaseRecorder
   readonly #checks: ReleaseChecks
-  /** When the origin last failed to replace a derived document of each release. */
+  /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
 
   constructor(parts: ReleasesParts) {
@@ -74,7 +74,7 @@ export class Releases {
     }
     if (known !== undefined && check !== undefined) {
       const isCurrent = whileYoung(check.at, this.#freshForMs(id, check), now)
-      const result = this.#answer({ ...check, known }, 'hit')
+      const result = this.#toResult({ ...check, known }, 'hit')
       if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
 
@@ -92,37 +92,43 @@ export class Releases {
     if (known === undefined || isEmpty(known)) return await this.#waitForResponse(id, flight, call)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
-      return check === undefined ? { value: known, outcome: 'hit' } : this.#answer({ ...check, known }, 'hit')
+      return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
     }
     // While platforms lack a response, there is no complete response to fall back to.
-    const patienceMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
-    if (await settledWithin(flight.done, patienceMs)) return await this.#waitForResponse(id, flight, call)
+    const maxWaitMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
+    if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, call)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
-    return this.#answer({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
+    return this.#toResult({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
   }
 
   /**
-   * What is published for one package. If only its checksum is known so far, the origin is queried for its document.
-   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; what `get` throws
+   * The metadata of one package. It is fetched from the origin if only the checksum is known so far.
+   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; any error from `get`
    */
   async getPackage(id: PackageId, call: Call): Promise<CacheResult<PublishedPackage>> {
     const name = formatPlatform(id.platform)
     const result = await this.get(id, call)
-    const { release, problems } = await this.#withDocument(id, result, call)
+    const { release, problems } = await this.#ensurePackageMetadata(id, result, call)
     const published = release.platforms[name]
     if (published !== undefined) return { ...result, value: { release, published } }
-    const remembered = problems.get(name)
+    const lastProblem = problems.get(name)
     const outage = isNotFound(result.reason) ? undefined : result.reason
-    // An old 404 or timeout says nothing while the origin cannot be queried.
-    const isOutdated = isNotFound(remembered) || remembered?.is('UPSTREAM_TIMEOUT') === true
-    const problem = isOutdated ? (outage ?? remembered) : (remembered ?? outage)
+    // During an outage, report the outage instead of an old 404 or timeout.
+    const isOutdated = isNotFound(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
+    const problem = isOutdated ? (outage ?? lastProblem) : (lastProblem ?? outage)
     if (problem !== undefined) throw problem
     if (this.#parts.sources.isSealed(id.address.hostname)) throw notCached(formatPackageName(id))
     throw platformNotFound(id, name)
   }
 
-  /** Fetches the origin's own document of a package, if there is none yet. A derived one is used if the origin is slow or down. */
-  async #withDocument(id: PackageId, { value, reason }: CacheResult<KnownRelease>, call: Call): Promise<KnownRelease> {
+  /**
+   * Fetches the origin's own metadata if it is missing. Falls back to derived metadata if the origin is slow or down.
+   */
+  async #ensurePackageMetadata(
+    id: PackageId,
+    { value, reason }: CacheResult<KnownRelease>,
+    call: Call,
+  ): Promise<KnownRelease> {
     const { sources, cachedProviders, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
     if (value.inferred.has(name)) return await this.#checks.getDocument(id, call)
@@ -136,16 +142,19 @@ export class Releases {
     return known
   }
 
-  /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */
+  /**
+   * Like `get`, but fetches the metadata of every platform, however fresh the release is.
+   * @throws the same errors as `get`
+   */
   refresh(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
     return this.#waitForResponse(id, this.#checks.ask(id, { call, documents: 'all' }), call)
   }
 
   /**
-   * What the origin says now, for an operator: never stale, and a failure is an error. With `replace`, files of a frozen
-   * version may change; what is cached of it is then replaced.
-   * @throws MirrorError as `get`; `RELEASE_CHANGED` without `replace`, if files changed whose release record was lost;
-   *   `STORAGE_*` if a new generation cannot be written: then the old one stays
+   * Fetches the origin's current release for an operator, and fails instead of returning stale data. With `replace`, a
+   * frozen version's files may change, which replaces its cached files.
+   * @throws the same errors as `get`; `RELEASE_CHANGED` without `replace`, if files changed whose release record was
+   *   lost; `STORAGE_*` if a new generation cannot be written (the old one stays)
    */
   async review(
     id: ReleaseId,
@@ -155,18 +164,18 @@ export class Releases {
   }
 
   /**
-   * Accepts what an origin told someone else, for example another mirror. It is authenticated and recorded by the same
-   * rules as a response of the origin, but does not count as a check with the origin.
-   * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a frozen
-   *   version; `STORAGE_*`
+   * Accepts release metadata that someone else fetched, such as another mirror. It is authenticated and recorded like a
+   * response from the origin, but does not count as a check with the origin.
+   * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a
+   *   frozen version; `STORAGE_*`
    */
-  async accept(address: ProviderAddress, listed: ListedVersion, claim: ReleaseClaim): Promise<KnownRelease> {
+  async accept(address: ProviderAddress, listed: ListedVersion, unverified: ReleaseClaim): Promise<KnownRelease> {
     const id = { address, version: listed.version }
-    return await this.#record(address, listed, await authenticateClaim(id, claim, this.#parts))
+    return await this.#record(address, listed, await authenticateClaim(id, unverified, this.#parts))
   }
 
   /**
-   * Accepts an archive that an operator brought, and that a lock file accepts, while no one can tell what the origin published.
+   * Accepts an operator's archive that matches a lock file, when the origin's metadata is unavailable.
    * @throws MirrorError `RELEASE_CHANGED` if it changes a frozen version; `STORAGE_*`
    */
   async acceptLocked(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
@@ -175,7 +184,10 @@ export class Releases {
     await this.#record(address, listed, lockedRelease(id, file))
   }
 
-  /** Takes a release from another replica. @throws MirrorError as `ReleaseRecorder.adopt` */
+  /**
+   * Takes a release from another replica.
+   * @throws the same errors as `ReleaseRecorder.adopt`
+   */
   async adopt(version: LockedVersion, next: Adoption): Promise<void> {
     await this.#recorder.adopt(version, next)
     if (next.replaces) this.#checks.forget(version.id)
@@ -187,8 +199,9 @@ export class Releases {
   }
 
   /**
-   * A file that the release refers to, or referred to before its last change. `unknown`: it does not. `lost`: the file is
-   * not stored any more. Does not query the origin. @throws MirrorError `STORAGE_FAILED`
+   * Reads a file that the release refers to, or did before its last change. Returns `unknown` for any other digest, and
+   * `lost` if the file is no longer stored. Does not query the origin.
+   * @throws MirrorError `STORAGE_FAILED`
    */
   async readEvidence(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
     const { cachedProviders, blobs } = this.#parts
@@ -199,7 +212,7 @@ export class Releases {
     return (await blobs.read(digest)) ?? 'lost'
   }
 
-  /** What is kept in memory of the last check, without querying the origin. */
+  /** Does not query the origin. */
   remembered(id: ReleaseId): RememberedCheck {
     return this.#checks.remembered(id)
   }
@@ -221,10 +234,10 @@ export class Releases {
     { done, joined }: Flight<ReleaseCheck>,
     { deadline }: Call,
   ): Promise<CacheResult<KnownRelease>> {
-    return this.#answer(await waitFor(done, deadline.signal, awaited(id)), joined ? 'coalesced' : 'miss')
+    return this.#toResult(await waitFor(done, deadline.signal, awaited(id)), joined ? 'coalesced' : 'miss')
   }
 
-  #answer(
+  #toResult(
     { known, failure, confirmedAt }: Pick<ReleaseCheck, 'known' | 'failure' | 'confirmedAt'>,
     outcome: 'hit' | 'miss' | 'coalesced',
   ): CacheResult<KnownRelease> {
@@ -233,7 +246,6 @@ export class Releases {
     return { value: known, outcome: 'stale', reason: failure, staleForMs }
   }
 
-  /** How long a check counts. */
   #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheck): number {
     const freshness = this.#parts.freshness(address.hostname)
     if (unsaved !== undefined || known.unanswered !== undefined) return 0

@@ -32,7 +32,7 @@ const streams = new Budget({ name: 'archives being decompressed (32 at a time)',
 /** Uncompressed copies of provider archives, which clients install faster. Every digest here is that of an original. */
 export class UncompressedArchives {
   readonly #parts: UncompressedArchivesParts
-  readonly #turn = new ConcurrencyLimit(1)
+  readonly #mutex = new ConcurrencyLimit(1)
   readonly #running = new Map<Sha256, Promise<void>>()
 
   constructor(parts: UncompressedArchivesParts) {
@@ -53,7 +53,7 @@ export class UncompressedArchives {
     try {
       const { digest } = (await providers.findArchive(view, id)) ?? {}
       if (digest === undefined) return
-      const work = this.#running.get(digest) ?? this.#turn.run(() => this.#store(digest, name))
+      const work = this.#running.get(digest) ?? this.#mutex.run(() => this.#store(digest, name))
       this.#running.set(digest, work)
       await work.finally(() => this.#running.delete(digest))
     } catch (err) {
@@ -63,7 +63,7 @@ export class UncompressedArchives {
 
   /**
    * Opens a copy, and rebuilds it if necessary. The caller disposes of it.
-   * @throws MirrorError as `Providers.openArchive`; `ITEM_NOT_FOUND`, `OVERLOADED`
+   * @throws the same errors as `ProviderService.openArchive`; `ITEM_NOT_FOUND`, `OVERLOADED`
    */
   async open(
     view: View,
@@ -71,10 +71,10 @@ export class UncompressedArchives {
     digest: Sha256 | undefined,
     call: Call,
   ): Promise<CacheResult<OpenBlob | StreamedCopy>> {
-    if (digest === undefined) throw noCopy(formatPackageName(id))
+    if (digest === undefined) throw noCopyError(formatPackageName(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
     const copy = (await this.#open(view, id, digest, call)) ?? (await this.#open(view, id, digest, call))
-    if (copy === undefined) throw noCopy(formatPackageName(id))
+    if (copy === undefined) throw noCopyError(formatPackageName(id))
     return copy
   }
 
@@ -92,7 +92,7 @@ export class UncompressedArchives {
     const name = formatPackageName(id)
     await using stack = new AsyncDisposableStack()
     const original = stack.use((await this.#parts.providers.openArchive(view, id, call)).value)
-    if (original.digest !== digest) throw noCopy(name)
+    if (original.digest !== digest) throw noCopyError(name)
     const stored = await this.#openStored(digest)
     if (stored !== undefined) return { value: stored, outcome: 'hit' }
 
@@ -105,8 +105,8 @@ export class UncompressedArchives {
     stack.use(await streams.acquire(1, this.#parts.shutdown))
     const zip = await this.#plan(digest, name)
     if (zip === undefined) return undefined
-    const pieces = stack.use(zip.bytes((start, end) => blobBytes(original, start, end)))
-    const reader = { size: zip.size, clients: original.clients, read: readInOrder(pieces) }
+    const chunks = stack.use(zip.bytes((start, end) => blobBytes(original, start, end)))
+    const reader = { size: zip.size, clients: original.clients, read: readInOrder(chunks) }
     return { value: Object.assign(stack.move(), reader), outcome: 'miss' }
   }
 
@@ -147,23 +147,23 @@ export class UncompressedArchives {
 }
 
 /** Each read may start anywhere within the previous one, or after it. */
-function readInOrder(pieces: AsyncIterator<Uint8Array>): BlobReader['read'] {
-  let piece: Uint8Array = new Uint8Array()
+function readInOrder(chunks: AsyncIterator<Uint8Array>): BlobReader['read'] {
+  let chunk: Uint8Array = new Uint8Array()
   let start = 0
   return async (buffer, position, length) => {
-    while (position >= start + piece.length) {
-      const next = await pieces.next()
+    while (position >= start + chunk.length) {
+      const next = await chunks.next()
       if (next.done) return 0
-      start += piece.length
-      piece = next.value
+      start += chunk.length
+      chunk = next.value
     }
-    const bytes = piece.subarray(position - start, position - start + length)
+    const bytes = chunk.subarray(position - start, position - start + length)
     buffer.set(bytes)
     return bytes.length
   }
 }
 
-function noCopy(item: string): MirrorError {
+function noCopyError(item: string): MirrorError {
   const message = `${item} has no uncompressed copy at this link, because the archive was replaced or cannot have one; run init again`
   return new MirrorError('ITEM_NOT_FOUND', message, { item })
 }

@@ -22,8 +22,8 @@ interface Cached {
 }
 
 /**
- * What origins tell people and tools about a version, as they give it. Installing needs none of it, so it is only cached like a
- * list: used while fresh, then fetched again, and served stale while the origin is down.
+ * Caches the origin's descriptive details of a version, unmodified. Installation does not need them, so they are cached
+ * like a version list: refreshed when they expire, and served stale while the origin is down.
  */
 export class VersionDetails {
   readonly #parts: VersionDetailsParts
@@ -34,7 +34,9 @@ export class VersionDetails {
     this.#revalidator = new Revalidator(parts)
   }
 
-  /** @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*` */
+  /**
+   * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
+   */
   async get(id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
     const { sources, freshness } = this.#parts
     const { hostname } = id.address
@@ -61,17 +63,17 @@ export class VersionDetails {
     const signal = AbortSignal.any([deadline.signal, shutdown, abandoned])
     using memory = new DisposableStack()
     const details = await upstream.details(id.address, spelling, { signal, hops, memory })
-    await cache.set(keyOf(id), { at: now(), details } satisfies Cached)
+    await cache.set(toCacheKey(id), { at: now(), details } satisfies Cached)
     return details
   }
 
   async #find(id: ReleaseId): Promise<{ at: number; value: JsonObject } | undefined> {
-    const stored = (await this.#parts.cache.get(keyOf(id))) as Partial<Cached> | undefined
+    const stored = (await this.#parts.cache.get(toCacheKey(id))) as Partial<Cached> | undefined
     const { at, details } = stored ?? {}
     return typeof at === 'number' && isJsonObject(details) ? { at, value: details } : undefined
   }
 }
 
-function keyOf(id: ReleaseId): string {
+function toCacheKey(id: ReleaseId): string {
   return `details ${formatReleaseName(id)}`
 }

@@ -26,9 +26,10 @@ export interface CommitFiles {
 }
 
 /**
- * Finds the commit of a ref in a cached repository; without a ref, of its default branch. A commit on no branch is
- * fetched first. `repository` is the name under which the copy is stored.
- * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; as `RepositoryUpdates.fetch`; the reason of the signal
+ * Resolves a ref, or else the default branch, in a cached repository. A commit that is on no branch is fetched first.
+ * `repository` is the name under which the copy is stored.
+ * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; any error from `RepositoryUpdater.fetch`; the reason
+ *   of the signal
  */
 export async function findCommit(
   { copies, space, sources, updates }: RepositoryParts,
@@ -88,7 +89,7 @@ export async function openCommitFiles(
     read: (path) => texts.get(path),
     submoduleSource(directory) {
       const submodule = submodules.find(({ path }) => `${directory}/`.startsWith(`${path}/`))
-      return submodule && sourceOf(submodule, address, directory.slice(submodule.path.length + 1))
+      return submodule && toSubmoduleSource(submodule, address, directory.slice(submodule.path.length + 1))
     },
     describe: (path) => `${formatRepositoryAddress(address)} ${ref ?? 'HEAD'} //${path}`,
   })
@@ -96,7 +97,12 @@ export async function openCommitFiles(
     withTree(async (each) => {
       for (const directory of directories) await tree.once(`load ${directory}`, () => load(directory, each))
     })
-  return { tree, lfsFile, preload, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
+  return {
+    tree,
+    lfsFile,
+    preload,
+    submodules: submodules.map((submodule) => toSubmoduleSource(submodule, address, '')),
+  }
 }
 
 /** Reads the small files only if a `.gitattributes` uses Git LFS. Such rules are often left over from a template. */
@@ -127,7 +133,7 @@ function indexDirectories({ files }: CommitTree): Map<string, string[]> {
   return names
 }
 
-function sourceOf({ url, commit }: Submodule, { host, path }: RepositoryAddress, directory: string): string {
+function toSubmoduleSource({ url, commit }: Submodule, { host, path }: RepositoryAddress, directory: string): string {
   const absolute = /^\.\.?\//.test(url) ? new URL(url, `https://${host}/${path}/`).href : url
   return `git::${absolute.replace(/\/$/, '')}${directory && `//${directory}`}?ref=${commit}`
 }

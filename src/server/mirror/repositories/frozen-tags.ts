@@ -7,7 +7,7 @@ import { findSpellings } from '../../store/record-spellings.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import type { ReleaseTags } from '../../upstream/repository-copies.ts'
 
-const TagsRecord = z.object({ format: z.literal(1), releases: z.record(z.string(), z.string()) })
+const tagsRecordSchema = z.object({ format: z.literal(1), releases: z.record(z.string(), z.string()) })
 
 /**
  * The first commit of each release tag of a repository. The record outlives the copy. All methods throw `MirrorError`
@@ -21,7 +21,7 @@ export class FrozenTags {
   }
 
   async read(address: RepositoryAddress): Promise<ReleaseTags> {
-    const record = await readStoredRecord(this.#parts, recordKey(address), TagsRecord)
+    const record = await readStoredRecord(this.#parts, recordKey(address), tagsRecordSchema)
     return new Map(Object.entries(record?.releases ?? {}))
   }
 
@@ -49,7 +49,6 @@ export class FrozenTags {
   }
 }
 
-/** The key of a record about a repository. */
 export function recordKey({ host, path }: RepositoryAddress, kind = 'git'): RecordKey {
   return [kind, host, ...path.split('/')]
 }

@@ -9,7 +9,9 @@ import type { RepositorySource } from './repository-source.ts'
 
 const OFFERED = 'offered'
 
-/** The source of a sidecar. It remembers the parent's last response for each repository, so that a ban outlasts outages and restarts. */
+/**
+ * For a sidecar. Caches the parent's last response for each repository, so that a ban survives outages and restarts.
+ */
 export function createParentSource(
   origin: RepositorySource,
   { parent, cache }: { parent: Reloadable<Parent>; cache: MetadataCache },

@@ -10,9 +10,9 @@ const KIND = 'git-renames'
 
 /** The address that the origin of a repository redirects to. */
 export const NewAddress = z.object({ host: z.string(), path: z.string() })
-const RenameRecord = z.object({ format: z.literal(1), to: NewAddress })
+const renameRecordSchema = z.object({ format: z.literal(1), to: NewAddress })
 
-/** The new addresses of repositories that were renamed at their origins. All methods throw `MirrorError` `STORAGE_*`. */
+/** The new addresses of repositories that were renamed at their origins. Methods throw MirrorError `STORAGE_*`. */
 export class Renames {
   readonly #parts: { readonly records: RecordStore; readonly log: Log }
 
@@ -21,7 +21,7 @@ export class Renames {
   }
 
   async read(address: RepositoryAddress): Promise<RepositoryAddress | undefined> {
-    return (await readStoredRecord(this.#parts, recordKey(address, KIND), RenameRecord))?.to
+    return (await readStoredRecord(this.#parts, recordKey(address, KIND), renameRecordSchema))?.to
   }
 
   /** Without `to`, the repository has its own address again. */

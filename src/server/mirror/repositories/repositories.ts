@@ -11,13 +11,13 @@ import type { CacheOutcome } from '../call.ts'
 import { assertRepositoryVisible, repositoryNotServed, type View } from '../view.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
-/** How long the refs of an origin count. Short, because a clone does not say which ref it is for. */
+/** How long an origin's refs stay fresh. It is short, because a clone does not reveal which ref it needs. */
 const FRESH_MS = 10_000
-/** How long a client waits for the origin before it gets the cached repository, which may lack the tag that it is for. */
+/** How long a client waits for the origin before it gets the cached repository, which may lack the tag it needs. */
 const GRACE_MS = 15_000
-/** The same if the host was silent a moment ago. */
+/** The grace period for a host that was recently unresponsive. */
 const SHORT_GRACE_MS = 1_500
-const SILENT_MS = 60_000
+const UNRESPONSIVE_MS = 60_000
 /** Packs that are made at the same time. */
 const MAX_PACKS = 8
 /** Packs that are sent at the same time. Each keeps two git processes until its client has read it. */
@@ -29,17 +29,14 @@ const MAX_WAIT_MS = 50_000
 /** Reads a response to its end. */
 type Send = (response: AsyncIterable<Uint8Array>) => Promise<void>
 
-/**
- * Git repositories for clients, read-only. They follow their origins, but a release tag stays at the first commit that was
- * seen.
- */
+/** Serves git repositories, read-only. They follow their origins, but a release tag stays at its first seen commit. */
 export class Repositories {
   readonly #parts: RepositoryParts
   readonly #packs = new ConcurrencyLimit(MAX_PACKS)
   readonly #downloads = new Budget({ name: 'git downloads', total: MAX_DOWNLOADS, maxWaitMs: MAX_WAIT_MS })
   readonly #refLists = new Budget({ name: 'lists of git refs', total: MAX_REF_LISTS, maxWaitMs: MAX_WAIT_MS })
   /** When a host last took longer than clients wait. */
-  readonly #silent = new LRUCache<string, number>({ max: 1_000 })
+  readonly #unresponsiveAt = new LRUCache<string, number>({ max: 1_000 })
   /** When a repository was last updated in vain for a commit that a client wanted. */
   readonly #missed = new LRUCache<string, number>({ max: 10_000 })
 
@@ -58,8 +55,8 @@ export class Repositories {
   }
 
   /**
-   * Makes sure that a repository is cached, and current if its origin responds soon. With `revalidate`, a recent fetch counts
-   * only if it failed.
+   * Makes sure that a repository is cached, and up to date if its origin responds in time. With `revalidate`, only a
+   * recent failure prevents another fetch.
    * @throws MirrorError `NOT_CACHED`, `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`
    */
   async refresh(address: RepositoryAddress, { revalidate = false } = {}): Promise<CacheOutcome> {
@@ -72,8 +69,8 @@ export class Repositories {
 
   /**
    * Serves a request of git's protocol with `send`.
-   * @throws MirrorError as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if the repository
-   * was renamed to an address that the caller may not use; `OVERLOADED`; what `send` throws
+   * @throws the same errors as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if
+   *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `send`
    */
   async answer(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     const { space, copies, source } = this.#parts
@@ -84,12 +81,15 @@ export class Repositories {
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
       const isPack = body !== undefined && asksForPack(body)
-      using _turn = await (isPack ? this.#downloads : this.#refLists).acquire(1, signal)
-      await (isPack ? this.#sendPack(address, request, send) : this.#answer(address, request, send))
+      using _slot = await (isPack ? this.#downloads : this.#refLists).acquire(1, signal)
+      await (isPack ? this.#sendPack(address, request, send) : this.#respond(address, request, send))
     })
   }
 
-  /** Whether git finds a tag, a branch or a commit in a clone of a repository. @throws MirrorError as `answer` */
+  /**
+   * Whether git finds a tag, a branch or a commit in a clone of a repository.
+   * @throws the same errors as `serveUploadPack`
+   */
   async hasRef(view: View, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
     const { space, copies } = this.#parts
     await this.refresh(address)
@@ -123,8 +123,8 @@ export class Repositories {
     if (isFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined } = updates.join(address)
     if (isCached) {
-      if (!(await settledWithin(done, this.#graceFor(address.host)))) {
-        this.#silent.set(address.host, now())
+      if (!(await settledWithin(done, this.#getGraceMs(address.host)))) {
+        this.#unresponsiveAt.set(address.host, now())
         return 'stale'
       }
       return await done.then(
@@ -142,39 +142,44 @@ export class Repositories {
     if (refs.length === 0 || !sources.canFetch(address.host)) return
     const first = updates.join(address, refs)
     const done = first.joined ? first.done.then(() => updates.join(address, refs).done) : first.done
-    await settledWithin(done, this.#graceFor(address.host))
+    await settledWithin(done, this.#getGraceMs(address.host))
   }
 
-  #graceFor(host: string): number {
-    const silentAt = this.#silent.get(host)
-    const wasSilent = silentAt !== undefined && isYoung(this.#parts.now() - silentAt, SILENT_MS)
-    return wasSilent ? SHORT_GRACE_MS : GRACE_MS
+  #getGraceMs(host: string): number {
+    const unresponsiveAt = this.#unresponsiveAt.get(host)
+    const wasUnresponsive = unresponsiveAt !== undefined && isYoung(this.#parts.now() - unresponsiveAt, UNRESPONSIVE_MS)
+    return wasUnresponsive ? SHORT_GRACE_MS : GRACE_MS
   }
 
-  /** Waits for its turn until the pack begins. From then on the client sets the pace, and others need not wait for it. */
+  /** Holds a slot only until the pack starts. After that the client sets the pace, and must not block others. */
   async #sendPack(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     const { sent } = await this.#packs.run(async () => {
       const begun = Promise.withResolvers<void>()
-      const sent = this.#answer(address, request, (response) => send(noticePack(response, begun.resolve)))
+      const sent = this.#respond(address, request, (response) => send(detectPackStart(response, begun.resolve)))
       await Promise.race([begun.promise, sent])
       return { sent }
     })
     await sent
   }
 
-  async #answer(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
-    await send((await this.#parts.copies.answer(address, request)) ?? (await this.#answerAfterUpdate(address, request)))
+  async #respond(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+    await send(
+      (await this.#parts.copies.answer(address, request)) ?? (await this.#respondAfterUpdate(address, request)),
+    )
   }
 
   /** The commit may be on no branch, or another mirror behind the same address may have told the client about it. */
-  async #answerAfterUpdate(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array>> {
+  async #respondAfterUpdate(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): Promise<AsyncIterable<Uint8Array>> {
     const { copies, updates, sources, now } = this.#parts
     const name = formatRepositoryAddress(address)
     const missedAt = this.#missed.get(name)
-    const isResting = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
+    const isBackingOff = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
     if (!sources.canFetch(address.host)) throw missingObject(address)
     // After an update that failed, no one knows whether the commit exists.
-    if (isResting) throw updates.last(address)?.failure ?? missingObject(address)
+    if (isBackingOff) throw updates.last(address)?.failure ?? missingObject(address)
     for (let tries = 1; ; tries++) {
       const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
@@ -190,19 +195,19 @@ export class Repositories {
   }
 }
 
-/** Passes a response on, and calls `onPack` when the pack in it begins. Before that, git only tells its progress. */
-async function* noticePack(response: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
+/** Passes a response through, and calls `onPack` when its pack starts. Until then, git sends only progress. */
+async function* detectPackStart(response: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
   let hasBegun = false
-  for await (const piece of response) {
-    if (!hasBegun && Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength).includes('PACK')) {
+  for await (const chunk of response) {
+    if (!hasBegun && Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength).includes('PACK')) {
       hasBegun = true
       onPack()
     }
-    yield piece
+    yield chunk
   }
 }
 
-/** It has git's own words, by which programs tell a missing commit from an outage. */
+/** The message includes git's own wording, which programs use to distinguish a missing commit from an outage. */
 function missingObject(repository: RepositoryAddress): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatRepositoryAddress(repository)
   const message = `${address} does not have a commit that the client requested (not our ref); check the id, also in submodules. If the commit is on no branch or tag, see git.${repository.host}.commitsById in the mirror's configuration`

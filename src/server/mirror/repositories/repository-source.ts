@@ -31,7 +31,7 @@ export interface RepositorySource {
   /** True if other replicas may have a copy. */
   isShared?(address: RepositoryAddress): Promise<boolean>
   /**
-   * The paths of the repositories of a host that any replica has stored. Empty during an outage of the bucket, unless `isRequired`.
+   * The paths of a host's repositories on any replica. Empty during a bucket outage, unless `isRequired`.
    * @throws MirrorError `BUCKET_*`
    */
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>

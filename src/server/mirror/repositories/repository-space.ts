@@ -40,7 +40,7 @@ export class RepositorySpace {
     return this.#loading
   }
 
-  /** The copies whose names begin with `prefix` in any letter case, sorted by name. A space after a name selects that copy alone. */
+  /** The copies whose names start with `prefix`, ignoring case, sorted. A trailing space selects an exact name. */
   async list(prefix = ''): Promise<NamedCopy[]> {
     await this.load()
     const start = prefix.toLowerCase()
@@ -68,7 +68,7 @@ export class RepositorySpace {
     }
   }
 
-  /** Notes that a client requested a copy, which makes it the last one to be evicted. */
+  /** Records that a client requested a copy, which makes it the last one to be evicted. */
   touch(address: RepositoryAddress): void {
     const copy = this.#known.get(formatRepositoryAddress(address))
     if (copy !== undefined) this.#known.set(copy.name, { ...copy, usedAt: this.#parts.now() })
@@ -97,14 +97,14 @@ export class RepositorySpace {
   }
 
   /**
-   * Deletes the least recently used copy that is not pinned, if it was unused for `unusedForMs`. Returns the freed bytes.
-   * Calls during an eviction share it, because they are made for the same lack of space.
+   * Deletes the least recently used unpinned copy, if it was unused for `unusedForMs`. Returns the freed bytes.
+   * Concurrent calls share one eviction, because they are caused by the same shortage.
    */
   async evict(unusedForMs: number): Promise<number> {
     if (this.#evicting !== undefined) return await this.#evicting
     const { pins, observer, now, log } = this.#parts
-    const isFree = ({ name }: NamedCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
-    const [oldest] = [...this.#known.values()].filter(isFree).sort((a, b) => a.usedAt - b.usedAt)
+    const isEvictable = ({ name }: NamedCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
+    const [oldest] = [...this.#known.values()].filter(isEvictable).sort((a, b) => a.usedAt - b.usedAt)
     if (oldest === undefined || oldest.usedAt > now() - unusedForMs) return 0
     this.#evicting = this.delete(oldest.address).finally(() => {
       this.#evicting = undefined

@@ -16,9 +16,9 @@ const FETCH_MS = 15 * 60_000
 const DRAIN_MS = 3_000
 /** Repositories that are fetched as a whole at the same time. */
 const MAX_CLONES = 8
-/** Cached repositories of one host that are updated at the same time. A silent host must not delay the others. */
+/** Concurrent updates of cached repositories. The limit is per host, so an unresponsive host delays no others. */
 const MAX_UPDATES = 8
-const MAX_TIDYING = 2
+const MAX_REPACKS = 2
 /** Commits on no branch that one update fetches. */
 const MAX_WANTED = 64
 
@@ -49,10 +49,10 @@ export class RepositoryUpdates {
   readonly #running = new Set<Promise<unknown>>()
   readonly #flights = new SingleFlight<UpdatedCopy>()
   readonly #restoring = new SingleFlight<void>()
-  readonly #tidying = new SingleFlight<void>()
+  readonly #repacks = new SingleFlight<void>()
   readonly #clones = new ConcurrencyLimit(MAX_CLONES)
   readonly #updatesByHost = new Map<string, ConcurrencyLimit>()
-  readonly #tidiers = new ConcurrencyLimit(MAX_TIDYING)
+  readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
   /** What clients want the next update of a repository to fetch. */
   readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
   readonly #last = new LRUCache<string, LastUpdate>({ max: 10_000 })
@@ -85,59 +85,68 @@ export class RepositoryUpdates {
   async fetch(address: RepositoryAddress, request: FetchRequest): Promise<UpdatedCopy> {
     const { copies, source } = this.#parts
     return await this.#update(address, async () => {
-      const update = (): Promise<UpdatedCopy> => source.fetch(address, request, this.#limit())
+      const update = (): Promise<UpdatedCopy> => source.fetch(address, request, this.#createTimeoutSignal())
       // Looking for changes is quick, and does not wait for clones of other repositories.
-      return await ((await copies.has(address)) ? this.#updatesAt(address.host) : this.#clones).run(update)
+      return await ((await copies.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
     })
   }
 
-  /** Creates or updates a copy without querying the origin. False if there is still none. @throws MirrorError as `fetch` */
+  /**
+   * Creates or updates a copy without querying the origin. False if there is still none.
+   * @throws the same errors as `fetch`
+   */
   async restore(address: RepositoryAddress): Promise<boolean> {
     const { copies, space, source } = this.#parts
     if (source.restore === undefined) return false
     const restore = async (): Promise<void> => {
-      await this.#clones.run(async () => source.restore?.(address, this.#limit()))
+      await this.#clones.run(async () => source.restore?.(address, this.#createTimeoutSignal()))
       await space.measure(address)
     }
-    await this.#restoring.run(formatRepositoryAddress(address), () => this.#inTurn(address, restore)).done
+    await this.#restoring.run(formatRepositoryAddress(address), () => this.#runExclusive(address, restore)).done
     return await copies.has(address)
   }
 
-  /** Deletes a damaged copy, and creates it again. @throws MirrorError as `fetch` */
+  /**
+   * Deletes a damaged copy, and creates it again.
+   * @throws the same errors as `fetch`
+   */
   async repair(address: RepositoryAddress): Promise<void> {
-    await this.#inTurn(address, () => this.#parts.copies.delete(address))
+    await this.#runExclusive(address, () => this.#parts.copies.delete(address))
     if (!(await this.restore(address))) await this.fetch(address, { by: 'operator' })
   }
 
-  /** Adds what a bundle has. @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; as `RepositoryCopies.import` */
+  /**
+   * Adds what a bundle has.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; any error from `RepositoryCopies.import`
+   */
   async import(address: RepositoryAddress, bundle: IncomingBundle): Promise<UpdatedCopy> {
-    return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#limit()))
+    return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
   }
 
-  /** As `RepositorySource.purge`. */
+  /** See `RepositorySource.purge`. */
   async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
-    return await this.#inTurn(address, () => {
+    return await this.#runExclusive(address, () => {
       this.#last.delete(formatRepositoryAddress(address))
       return this.#parts.source.purge(address, options)
     })
   }
 
-  /** As `RepositorySource.publish`. */
+  /** See `RepositorySource.publish`. */
   async publish(address: RepositoryAddress): Promise<void> {
-    await this.#inTurn(address, async () => this.#parts.source.publish?.(address, this.#limit()))
+    await this.#runExclusive(address, async () => this.#parts.source.publish?.(address, this.#createTimeoutSignal()))
   }
 
   /** Catches up with what an operator did at another replica. The next client causes an update. */
   async sync(address: RepositoryAddress): Promise<void> {
-    await this.#inTurn(address, async () => {
+    await this.#runExclusive(address, async () => {
       this.#last.delete(formatRepositoryAddress(address))
       await this.#parts.source.sync?.(address)
     })
   }
 
   /**
-   * Ends all fetches after a moment, because the process is stopping. Waiting longer would not help their clients: git needs
-   * further requests, which this process no longer takes.
+   * Aborts all fetches shortly, because the process is stopping. Waiting longer would not help: git clients need
+   * further requests, which this process no longer accepts.
    */
   drain(): void {
     const reason = new MirrorError('SHUTTING_DOWN', 'this mirror is stopping; try again', {})
@@ -147,10 +156,10 @@ export class RepositoryUpdates {
   /** Waits until nothing is being changed. */
   async idle(): Promise<void> {
     while (this.#running.size > 0) await Promise.allSettled(this.#running)
-    await this.#tidying.idle()
+    await this.#repacks.idle()
   }
 
-  async #inTurn<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
+  async #runExclusive<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
     const done = this.#parts.space.use(address, () => this.#serial.run(formatRepositoryAddress(address), change))
     this.#running.add(done)
     return await done.finally(() => this.#running.delete(done))
@@ -160,13 +169,13 @@ export class RepositoryUpdates {
     const { space, isAllowed, now, log } = this.#parts
     if (!isAllowed(address)) throw repositoryNotServed(address)
     const name = formatRepositoryAddress(address)
-    return await this.#inTurn(address, async () => {
+    return await this.#runExclusive(address, async () => {
       const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
       try {
         const updated = await run().finally(() => space.measure(address))
         this.#last.set(name, { at: now(), moved: updated.moved, overruled: updated.overruled })
         this.#report(name, updated, before)
-        this.#tidy(address)
+        this.#repack(address)
         return updated
       } catch (error) {
         const failure = isMirrorError(error) ? error : undefined
@@ -178,25 +187,25 @@ export class RepositoryUpdates {
     })
   }
 
-  #tidy(address: RepositoryAddress): void {
+  #repack(address: RepositoryAddress): void {
     const { copies, space, log } = this.#parts
     const repository = formatRepositoryAddress(address)
-    this.#tidying.run(repository, async () => {
+    this.#repacks.run(repository, async () => {
       try {
-        await space.use(address, () => this.#tidiers.run(() => copies.tidy(address, this.#limit())))
+        await space.use(address, () => this.#repackLimit.run(() => copies.tidy(address, this.#createTimeoutSignal())))
       } catch (error) {
         if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
       }
     })
   }
 
-  #updatesAt(host: string): ConcurrencyLimit {
+  #getHostLimit(host: string): ConcurrencyLimit {
     const limit = this.#updatesByHost.get(host) ?? new ConcurrencyLimit(MAX_UPDATES)
     this.#updatesByHost.set(host, limit)
     return limit
   }
 
-  #limit(): AbortSignal {
+  #createTimeoutSignal(): AbortSignal {
     return AbortSignal.any([this.#stop, AbortSignal.timeout(FETCH_MS)])
   }
 

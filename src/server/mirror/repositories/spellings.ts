@@ -8,27 +8,29 @@ import {
 import type { RepositoryUpdatesParts } from './repository-updates.ts'
 
 /** Long enough for the requests of one clone. */
-const REMEMBER_MS = 10_000
+const CACHE_TTL_MS = 10_000
 
-type SpellingsParts = Pick<RepositoryUpdatesParts, 'space' | 'tags' | 'source' | 'isAllowed'> & {
+type RepositoryCaseResolverParts = Pick<RepositoryUpdatesParts, 'space' | 'tags' | 'source' | 'isAllowed'> & {
   readonly isCaseSensitive: (host: string) => boolean
 }
 
 /**
- * Gives all spellings of a repository the one that was stored first, so that they share its copy and its release tags. Names
- * are not folded to lowercase: a host may know only the original spelling, and stored names stay valid.
+ * Maps all case variants of a repository's name to the one that was stored first, so that they share its copy and
+ * release tags. Names are not lowercased, because a host may accept only the original, and stored names must stay
+ * valid.
  */
 export class Spellings {
-  readonly #parts: SpellingsParts
-  readonly #recent = new LRUCache<string, string>({ max: 1_000, ttl: REMEMBER_MS })
+  readonly #parts: RepositoryCaseResolverParts
+  readonly #recent = new LRUCache<string, string>({ max: 1_000, ttl: CACHE_TTL_MS })
 
-  constructor(parts: SpellingsParts) {
+  constructor(parts: RepositoryCaseResolverParts) {
     this.#parts = parts
   }
 
   /**
-   * A spelling that is stored itself stays as it is. `isLookup` is for callers that store nothing, and so need not wait for the
-   * bucket. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
+   * A variant that is itself stored is returned unchanged. `isLookup` is for callers that store nothing, and so need
+   * not wait for the bucket.
+   * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
    */
   async resolve(address: RepositoryAddress, { isLookup = false } = {}): Promise<RepositoryAddress> {
     const { space, isAllowed, isCaseSensitive } = this.#parts
@@ -50,7 +52,7 @@ export class Spellings {
     const wanted = comparablePath(address.path)
     const isSame = (path: string): boolean => comparablePath(path) === wanted
     const local = [...copies.map((copy) => copy.address.path), ...(await tags.spellings(address))].filter(isSame)
-    // A spelling that is wrongly taken for a new repository gets a second set of release tags.
+    // A variant that is mistaken for a new repository would get a second set of release tags.
     const shared = (await source.listShared?.(address.host, { isRequired: local.length === 0 && !isLookup })) ?? []
     return [...local, ...shared.filter(isSame)]
   }

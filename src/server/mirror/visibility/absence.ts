@@ -3,20 +3,18 @@ import { formatItemAddress, formatItemName, type ItemScope } from '../../../terr
 import { formatObjection, type Objection } from '../../policy/policy.ts'
 import { notCached, type Sources } from '../upstreams.ts'
 
-/*
- * What callers are told about things that they do not get.
- */
+/** The errors and notices for items that are hidden or missing. */
 
 const TOO_NEW = 'is too new for the policy of this mirror'
 const NOT_FOUND_CODES = { provider: 'PROVIDER_NOT_FOUND', module: 'MODULE_NOT_FOUND' } as const
 
-/** The cause of an error for an item that a policy hides. It is for operators, because it may name patterns and keys. */
+/** The cause of the error for a hidden item. Only operators see it, because it may name patterns and keys. */
 export class HiddenByPolicy extends Error {
   readonly rule: Objection['rule']
 
-  constructor(objection: Objection) {
-    super(`hidden by ${formatObjection(objection)}`)
-    this.rule = objection.rule
+  constructor(violation: Objection) {
+    super(`hidden by ${formatObjection(violation)}`)
+    this.rule = violation.rule
   }
 }
 
@@ -25,7 +23,7 @@ export function nameOf(item: ItemScope): string {
   return item.version === undefined ? formatItemAddress(item) : `${formatItemAddress(item)} ${item.version}`
 }
 
-/** The one error for what is hidden and for what does not exist. Only the log shows the cause. */
+/** Hidden and nonexistent items get the same error. Only the log shows the cause. */
 export function absent(item: ItemScope, cause: Error, { sources }: { sources: Sources }): MirrorError {
   if (sources.isSealed(item.address.hostname)) return Object.assign(notCached(formatItemName(item)), { cause })
   const message = `${nameOf(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`

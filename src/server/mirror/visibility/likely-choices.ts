@@ -8,28 +8,28 @@ import type { Call } from '../call.ts'
 const MAX_MAJORS = 3
 const MAX_PATCHED_MINORS = 8
 const MAX_STEPS = 25
-const AT_ONCE = 6
-/** Left for the document itself. */
+const MAX_CONCURRENT_CHECKS = 6
+/** The time that is reserved for the response itself. */
 const RESERVE_MS = 1_000
 
 /**
- * Researches the versions of a list that clients are likely to choose. A list names hundreds of versions without dates or
- * signers, and each costs requests to the origin. But clients take the newest one that fits, so it is enough to go down
- * each release line until one passes. `waiting` versions are researched too: the registry may know an earlier date.
- *
- * Both lists are ascending. Returns false if the origin failed or the time did not suffice.
+ * Checks only the versions that clients are likely to choose. A list has hundreds of versions without dates or signers,
+ * and each check costs origin requests. Clients take the newest match, so it is enough to go down each release line
+ * until a version passes.
+ * `waiting` versions are checked too, because the registry may have an earlier date. Both lists are ascending. Returns
+ * false if the origin failed or time ran out.
  */
 export async function researchLikelyChoices(
   { candidates, waiting }: { candidates: readonly Version[]; waiting: readonly Version[] },
   { deadline }: Call,
-  research: (version: Version) => Promise<'passes' | 'hidden'>,
+  check: (version: Version) => Promise<'passes' | 'hidden'>,
 ): Promise<boolean> {
-  const limit = new ConcurrencyLimit(AT_ONCE)
+  const limit = new ConcurrencyLimit(MAX_CONCURRENT_CHECKS)
   let hasFailed = false
   const endsWalk = (version: Version): Promise<boolean> =>
     limit.run(async () => {
       try {
-        return hasFailed || deadline.signal.aborted || (await research(version)) === 'passes'
+        return hasFailed || deadline.signal.aborted || (await check(version)) === 'passes'
       } catch (error) {
         if (!isMirrorError(error)) throw error
         hasFailed ||= !isNotFound(error) && !isRefusal(error)
@@ -43,14 +43,14 @@ export async function researchLikelyChoices(
       if ((await Promise.all(left.splice(-count).map(endsWalk))).includes(true)) return
     }
   }
-  const work = Promise.all([...listLines(candidates).map(walk), ...waiting.slice(-MAX_STEPS).map(endsWalk)])
+  const work = Promise.all([...listReleaseLines(candidates).map(walk), ...waiting.slice(-MAX_STEPS).map(endsWalk)])
   if (!(await settledWithin(work, deadline.remainingMs() - RESERVE_MS))) return false
   await work
   return !hasFailed
 }
 
 /** What constraints such as `~> 5.0` and `~> 5.1.0` choose from, newest first, and the pre-releases above all that. */
-function listLines(versions: readonly Version[]): Version[][] {
+function listReleaseLines(versions: readonly Version[]): Version[][] {
   const stable = versions.filter((version) => !isPrerelease(version))
   const lines = (parts: number) =>
     [...Map.groupBy(stable, (version) => version.split('.', parts).join()).values()].reverse()

@@ -4,10 +4,10 @@ import { isYoung } from '../../../base/runtime/age.ts'
 import type { PolicyObserver } from '../../cache/observer.ts'
 import { formatObjection, type Objection } from '../../policy/policy.ts'
 
-/** Every pipeline requests the same lists, so the same objection is logged only once in this time. */
+/** Every pipeline requests the same lists, so the same violation is logged only once in this time. */
 const REPEAT_AFTER_MS = 3_600_000
 
-/** Tells operators what policies hide, or would hide: in the log and in the metrics. */
+/** Reports the items that policies hide, or would hide, in the log and the metrics. */
 export class ObjectionReport {
   readonly #parts: { readonly observer: PolicyObserver; readonly now: () => number; readonly log: Log }
   readonly #loggedAt = new LRUCache<string, number>({ max: 10_000 })
@@ -18,26 +18,26 @@ export class ObjectionReport {
   }
 
   /** A caller requested `item` itself. */
-  requested(item: string, objections: readonly Objection[]): void {
-    for (const objection of objections) this.#parts.observer.objected(objection)
-    if (objections.length > 0) this.#requestedAt.set(item, this.#parts.now())
-    this.listed(item, objections)
+  requested(item: string, violations: readonly Objection[]): void {
+    for (const violation of violations) this.#parts.observer.objected(violation)
+    if (violations.length > 0) this.#requestedAt.set(item, this.#parts.now())
+    this.listed(item, violations)
   }
 
-  /** The items that were requested against an objection since the start, each with the last time. */
+  /** The requested items that violated a policy since startup, each with the time of its last request. */
   listRequested(): Iterable<readonly [string, number]> {
     return this.#requestedAt.entries()
   }
 
   /** A caller requested a list that has `item`. */
-  listed(item: string, objections: readonly Objection[]): void {
+  listed(item: string, violations: readonly Objection[]): void {
     const { now, log } = this.#parts
-    for (const objection of objections) {
-      const reason = formatObjection(objection)
-      const key = `${item} ${objection.enforced} ${reason}`
+    for (const violation of violations) {
+      const reason = formatObjection(violation)
+      const key = `${item} ${violation.enforced} ${reason}`
       if (isYoung(now() - (this.#loggedAt.get(key) ?? 0), REPEAT_AFTER_MS)) continue
       this.#loggedAt.set(key, now())
-      log.info({ item, reason }, objection.enforced ? 'a policy hides this' : 'a policy would hide this')
+      log.info({ item, reason }, violation.enforced ? 'a policy hides this' : 'a policy would hide this')
     }
   }
 }

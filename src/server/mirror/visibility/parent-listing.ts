@@ -13,8 +13,8 @@ interface Lists<Address> {
 }
 
 /**
- * In a sidecar, runs `work` only if the parent's last list has the version, so that the parent's bans apply to cached files too.
- * @throws MirrorError the parent's reason for what is missing; as `Lists`; what `work` throws
+ * In a sidecar, runs `work` only if the parent's last list has the version, so its bans also cover cached files.
+ * @throws MirrorError the parent's reason why the item is missing; any error from `lists` or `work`
  */
 export async function ifParentLists<Item extends ItemVersion, T>(
   item: Item,

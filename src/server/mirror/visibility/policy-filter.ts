@@ -59,33 +59,37 @@ export class PolicyFilter implements Filter {
 
   async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>> {
     const { research, report, now } = this.#parts
-    const ofAddress = this.judgeAddress(item)
-    this.#enforce(item, ofAddress)
-    report.requested(nameOf(item), ofAddress)
-    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, listing.get())
+    const addressViolations = this.judgeAddress(item)
+    this.#enforce(item, addressViolations)
+    report.requested(nameOf(item), addressViolations)
+    const { isCurrent, ...result } = await this.#maskNotFound(item, listing.get())
     const versions = listing.versionsOf(result.value)
     const unverified = new Set<Version>()
-    const isResearched = result.outcome !== 'stale' && (await this.#research(item, versions, call, unverified))
+    const isFullyChecked =
+      result.outcome !== 'stale' && (await this.#checkLikelyVersions(item, versions, call, unverified))
     const isUnchanged = research.whileUnchanged()
-    const judged = await this.judgeVersions(item, versions)
+    const violationsByVersion = await this.judgeVersions(item, versions)
     const address = formatItemAddress(item)
     for (const version of findProgram(address) ? await this.listUndated(item, [...unverified]) : [])
-      judged.get(version)?.push(...this.#enforced.flatMap((policy) => judgeUnverified(policy, address, version)))
-    for (const [version, objections] of judged) report.listed(nameOf({ ...item, version }), objections.filter(isNews))
-    const visible = versions.filter((version) => !judged.get(version)?.some(isEnforced))
-    const waiting = findWaiting(judged)
+      violationsByVersion
+        .get(version)
+        ?.push(...this.#enforced.flatMap((policy) => judgeUnverified(policy, address, version)))
+    for (const [version, violations] of violationsByVersion)
+      report.listed(nameOf({ ...item, version }), violations.filter(isWorthLogging))
+    const visible = versions.filter((version) => !violationsByVersion.get(version)?.some(isEnforced))
+    const waiting = findWaiting(violationsByVersion)
     const notices = waiting.map(({ version, until }) => waitingNotice({ ...item, version }, until))
     const [next] = waiting
     if (visible.length === 0 && next !== undefined) {
       const denied = { ...item, version: next.version }
-      const objections = judged.get(next.version) ?? []
-      report.requested(nameOf(denied), objections)
-      const objection = objections.find(isEnforced)
-      throw notFound(item, waitingNotice(denied, next.until), objection && new HiddenByPolicy(objection))
+      const violations = violationsByVersion.get(next.version) ?? []
+      report.requested(nameOf(denied), violations)
+      const violation = violations.find(isEnforced)
+      throw notFound(item, waitingNotice(denied, next.until), violation && new HiddenByPolicy(violation))
     }
-    if (visible.length === 0) this.#enforce(item, [...judged.values()].at(-1) ?? [])
+    if (visible.length === 0) this.#enforce(item, [...violationsByVersion.values()].at(-1) ?? [])
     const value = listing.keep(result.value, new Set(visible), notices)
-    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...result, value }
+    if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return { ...result, value }
     const endsAt = Math.min(...waiting.map(({ until }) => until))
     return { ...result, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
   }
@@ -96,25 +100,25 @@ export class PolicyFilter implements Filter {
     work: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
     const { research, report, now } = this.#parts
-    const ofAddress = this.judgeAddress(item)
-    this.#enforce(item, [...ofAddress, ...this.#judge(item, { version: item.version })])
-    const needs = needsOf(this.#enforced, item)
-    if (needs !== undefined && call !== undefined) {
-      const facts = await this.#alikeIfAbsent(item, research.get(item, { ...needs, current: true }, call))
-      this.#enforce(item, this.#judge(item, facts))
+    const addressViolations = this.judgeAddress(item)
+    this.#enforce(item, [...addressViolations, ...this.#evaluate(item, { version: item.version })])
+    const required = getRequiredFacts(this.#enforced, item)
+    if (required !== undefined && call !== undefined) {
+      const facts = await this.#maskNotFound(item, research.get(item, { ...required, current: true }, call))
+      this.#enforce(item, this.#evaluate(item, facts))
     }
-    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, work())
-    // No request waits or fails for facts that are only reported. The next one finds them.
+    const { isCurrent, ...result } = await this.#maskNotFound(item, work())
+    // A request never waits or fails for a report-only policy. The next request finds the facts in the cache.
     if (call !== undefined && this.#enforced.length < this.#policies.length) void this.learn(item, call)
     const isUnchanged = research.whileUnchanged()
     try {
       // The work may have fetched the release again, now with another signature.
-      const ofVersion = (await this.judgeVersions(item, [item.version])).get(item.version) ?? []
-      const objections = [...ofAddress, ...ofVersion]
-      this.#enforce(item, objections)
-      report.requested(nameOf(item), objections)
-      // A document that is served from memory would not be reported again.
-      if (isCurrent === undefined || objections.length > 0) return result
+      const versionViolations = (await this.judgeVersions(item, [item.version])).get(item.version) ?? []
+      const violations = [...addressViolations, ...versionViolations]
+      this.#enforce(item, violations)
+      report.requested(nameOf(item), violations)
+      // A response that is served from memory would not be reported again.
+      if (isCurrent === undefined || violations.length > 0) return result
       return { ...result, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
     } catch (error) {
       await (result.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
@@ -123,9 +127,9 @@ export class PolicyFilter implements Filter {
   }
 
   allowsRepository(address: RepositoryAddress): boolean {
-    const objections = this.judgeRepository(address)
-    this.#parts.report.requested(formatRepositoryAddress(address), objections)
-    return !objections.some(isEnforced)
+    const violations = this.judgeRepository(address)
+    this.#parts.report.requested(formatRepositoryAddress(address), violations)
+    return !violations.some(isEnforced)
   }
 
   allowsAddress(item: ItemAddress): boolean {
@@ -139,86 +143,87 @@ export class PolicyFilter implements Filter {
     )
     const narrowed = findExactVersion(wanted) ? wanted : rules.map((rule) => rule.constraint).reduce(intersect, wanted)
     const version = lowestMatching(narrowed)
-    const isAllowed = version !== undefined && !this.#judge(item, { version }).some(isEnforced)
+    const isAllowed = version !== undefined && !this.#evaluate(item, { version }).some(isEnforced)
     return isAllowed && this.allowsAddress(item) ? narrowed : undefined
   }
 
-  /** Queries the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
+  /** Fetches the dates and signers that `evaluateVersions` needs, until the deadline. Never rejects. */
   async learn(item: ItemVersion, call: Call): Promise<void> {
-    const needs = needsOf(this.#policies, item)
-    if (needs !== undefined)
-      await settledWithin(this.#parts.research.get(item, needs, call), call.deadline.remainingMs())
+    const required = getRequiredFacts(this.#policies, item)
+    if (required !== undefined)
+      await settledWithin(this.#parts.research.get(item, required, call), call.deadline.remainingMs())
   }
 
-  /** The objections to a provider or module as a whole. Reports nothing. */
+  /** The violations of a provider or module as a whole. Reports nothing. */
   judgeAddress(item: ItemAddress): Objection[] {
     return this.#policies.flatMap((policy) => judgeAddress(policy, item))
   }
 
-  /** The objections to a git repository. Reports nothing. */
+  /** The violations of a git repository. Reports nothing. */
   judgeRepository(address: RepositoryAddress): Objection[] {
     return this.#policies.flatMap((policy) => judgeRepository(policy, address))
   }
 
   /**
-   * The objections to each version, besides those to the address, by what is known. Contacts no origin and reports nothing.
+   * The violations of each version, without those of the address. Uses only cached data, and reports nothing.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
     const known =
-      needsOf(this.#policies, wholeOf(item)) === undefined
+      getRequiredFacts(this.#policies, withoutVersion(item)) === undefined
         ? versions.map((version) => ({ version }))
         : await this.#parts.research.find(item, versions)
-    return new Map(known.map((facts) => [facts.version, this.#judge(item, facts)]))
+    return new Map(known.map((facts) => [facts.version, this.#evaluate(item, facts)]))
   }
 
   /** The versions that pass a minimum age only because no date is known. @throws MirrorError `STORAGE_FAILED` */
   async listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
-    const dated = versions.filter((version) => needsOf(this.#policies, { ...item, version })?.age)
+    const dated = versions.filter((version) => getRequiredFacts(this.#policies, { ...item, version })?.age)
     const known = dated.length > 0 ? await this.#parts.research.find(item, dated) : []
     return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
   }
 
-  #judge(item: ItemAddress, facts: VersionFacts): Objection[] {
+  #evaluate(item: ItemAddress, facts: VersionFacts): Objection[] {
     const address = formatItemAddress(item)
     return this.#policies.flatMap((policy) => judgeVersion(policy, address, facts, this.#parts.now()))
   }
 
-  /** False if the time did not suffice. Adds the versions that fail verification to `unverified`. */
-  async #research(
+  /** False if the origin failed or time ran out. Adds the versions that fail verification to `unverified`. */
+  async #checkLikelyVersions(
     item: ItemAddress,
     versions: readonly Version[],
     call: Call,
     unverified: Set<Version>,
   ): Promise<boolean> {
     const { research, sources } = this.#parts
-    if (needsOf(this.#enforced, wholeOf(item)) === undefined || sources.isSealed(item.address.hostname)) return true
-    const candidates = versions.filter((version) => !this.#judge(item, { version }).some(isEnforced))
+    if (getRequiredFacts(this.#enforced, withoutVersion(item)) === undefined || sources.isSealed(item.address.hostname))
+      return true
+    const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isEnforced))
     const waiting = findWaiting(await this.judgeVersions(item, candidates)).map(({ version }) => version)
     return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
-      const needs = needsOf(this.#enforced, { ...item, version })
-      if (needs === undefined) return 'passes'
-      const facts = await research.get({ ...item, version }, needs, call).catch((error: unknown) => {
+      const required = getRequiredFacts(this.#enforced, { ...item, version })
+      if (required === undefined) return 'passes'
+      const facts = await research.get({ ...item, version }, required, call).catch((error: unknown) => {
         if (isRefusal(error)) unverified.add(version)
         throw error
       })
-      return this.#judge(item, facts).some(isEnforced) ? 'hidden' : 'passes'
+      return this.#evaluate(item, facts).some(isEnforced) ? 'hidden' : 'passes'
     })
   }
 
-  #enforce(item: ItemScope, objections: readonly Objection[]): void {
-    const objection = objections.find(isEnforced)
-    if (objection === undefined) return
-    this.#parts.report.requested(nameOf(item), objections)
-    const [cause, until] = [new HiddenByPolicy(objection), findEnd(objections)]
+  #enforce(item: ItemScope, violations: readonly Objection[]): void {
+    const violation = violations.find(isEnforced)
+    if (violation === undefined) return
+    this.#parts.report.requested(nameOf(item), violations)
+    const [cause, until] = [new HiddenByPolicy(violation), findExpiry(violations)]
     // Installers show only this error. For providers and modules, `exec` requests an explanation.
     if (Number.isFinite(until) && findProgram(formatItemAddress(item)))
       throw notFound(item, waitingNotice(item, until), cause)
     throw absent(item, cause, this.#parts)
   }
 
-  /** The words of an origin for what it does not have would tell that apart from what is hidden. */
-  async #alikeIfAbsent<T>(item: ItemScope, work: Promise<T>): Promise<T> {
+  /** Replaces the origin's "not found" message, which would let callers distinguish missing from hidden items. */
+  async #maskNotFound<T>(item: ItemScope, work: Promise<T>): Promise<T> {
     try {
       return await work
     } catch (error) {
@@ -229,7 +234,7 @@ export class PolicyFilter implements Filter {
 }
 
 /** Undefined if the number of a version is enough to decide. */
-function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefined {
+function getRequiredFacts(policies: readonly Policy[], item: ItemScope): Needs | undefined {
   const address = formatItemAddress(item)
   const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
   const signers = policies.some((policy) => signerRules(policy, address).length > 0)
@@ -237,29 +242,31 @@ function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefine
 }
 
 /** Callers may pass an item with a version, and check other versions. */
-function wholeOf(item: ItemAddress): ItemScope {
+function withoutVersion(item: ItemAddress): ItemScope {
   return { ...item, version: undefined }
 }
 
-/** What the other rules take out of a list follows from the configuration, and may be hundreds of versions. */
-function isNews({ rule }: Objection): boolean {
+/** The effect of the other rules is obvious from the configuration, and can cover hundreds of versions. */
+function isWorthLogging({ rule }: Objection): boolean {
   return rule === 'minimumAge' || rule === 'signers'
 }
 
 /** The versions that are hidden only by their age, and when each appears. */
-function findWaiting(judged: ReadonlyMap<Version, readonly Objection[]>): { version: Version; until: number }[] {
-  return [...judged].flatMap(([version, objections]) => {
-    const until = findEnd(objections)
+function findWaiting(
+  violationsByVersion: ReadonlyMap<Version, readonly Objection[]>,
+): { version: Version; until: number }[] {
+  return [...violationsByVersion].flatMap(([version, violations]) => {
+    const until = findExpiry(violations)
     return Number.isFinite(until) ? [{ version, until }] : []
   })
 }
 
-/** When the last enforced objection ends by itself. Not finite if there is none, or if one lasts. */
-function findEnd(objections: readonly Objection[]): number {
-  return Math.max(...objections.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
+/** When the last enforced violation expires. Not finite if there is none, or if one is permanent. */
+function findExpiry(violations: readonly Objection[]): number {
+  return Math.max(...violations.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
 }
 
-/** A top-level function, so that the result does not keep the result in memory. */
+/** A top-level function, so that the closure does not retain the response. */
 function allUntil(conditions: readonly (() => boolean)[], endsAt: number, now: () => number): () => boolean {
   return () => conditions.every((holds) => holds()) && now() < endsAt
 }

@@ -27,13 +27,14 @@ export interface FleetHistory {
   /** True if the last exchange was long ago. */
   isDue(key: RecordKey): boolean
   /**
-   * Joins `own` with the dates in the bucket, applies `change`, and shares the result. If the bucket fails, `own` alone counts.
+   * Merges `own` with the bucket's dates, applies `change`, and shares the result. If the bucket fails, only `own` is
+   * used.
    * @throws MirrorError `BUCKET_*` instead, with `isNeeded`
    */
   exchange(
     key: RecordKey,
     own: History,
-    how: { change: (history: History) => History; isNeeded: boolean },
+    options: { change: (history: History) => History; isNeeded: boolean },
   ): Promise<History>
 }
 
@@ -46,8 +47,8 @@ export interface VersionHistoryParts {
 }
 
 /**
- * Remembers when versions appeared and were published, by the full address of their provider or module. The dates outlive
- * eviction and restarts, or a waiting time would start again.
+ * Stores when versions first appeared and were published, by the full address of their provider or module. The dates
+ * survive eviction and restarts, so that the minimum age does not start over.
  */
 export class VersionHistory {
   readonly #parts: VersionHistoryParts
@@ -65,18 +66,23 @@ export class VersionHistory {
     return this.#revision
   }
 
-  /** @throws MirrorError `STORAGE_FAILED`; `BUCKET_*` if a replica has never read the dates of its fleet, and cannot now */
+  /**
+   * @throws MirrorError `STORAGE_FAILED`; `BUCKET_*` if a replica has never read the dates of its fleet, and cannot now
+   */
   async get(address: string): Promise<History> {
-    const name = nameOf(address)
-    if (this.#parts.fleet().isDue(keyOf(name)))
+    const name = normalizeAddress(address)
+    if (this.#parts.fleet().isDue(toRecordKey(name)))
       await this.#exchanges.run(name, () => this.#change(address, (same) => same)).done
     return this.#loaded.get(name) ?? (await this.#serial.run(name, () => this.#load(name)))
   }
 
-  /** Notes what is new in a list of the origin. `before` is the list that it replaces. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Records the new versions in an origin's list. `before` is the previous list.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   observe(address: string, list: OriginList, before: OriginList | undefined): Promise<void> {
     return this.#change(address, (history) => {
-      // What `before` has and the history lacks was listed while no policy needed dates.
+      // Versions that are in `before` but not in the history were listed while no policy needed dates.
       const old = before ?? (history.appeared === undefined ? list : { versions: [], problems: [] })
       const appeared = { ...datedAt(this.#parts.now(), list), ...datedAt(0, old), ...history.appeared }
       const isKnown = history.appeared && Object.keys(appeared).length === Object.keys(history.appeared).length
@@ -84,50 +90,56 @@ export class VersionHistory {
     })
   }
 
-  /** Notes the dates in a list, unless a version has one already. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Records the dates in a list, unless a version has one already.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   keepFirstDates(address: string, { versions }: OriginList): Promise<void> {
     const dates = Object.fromEntries(versions.map(({ version, publishedAt }) => [version, publishedAt ?? null]))
     return this.#change(address, (history) => ({ ...history, published: { ...dates, ...history.published } }))
   }
 
-  /** Notes the date that the registry gives, or that it gives none. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Records the registry's date, or that it has none.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
   setPublished(address: string, version: Version, at: number | null): Promise<void> {
     return this.#change(address, (history) => ({ ...history, published: { ...history.published, [version]: at } }))
   }
 
   #change(address: string, change: (history: History) => History): Promise<void> {
     const { records, log } = this.#parts
-    const name = nameOf(address)
+    const name = normalizeAddress(address)
     return this.#serial.run(name, async () => {
       const before = await this.#load(name)
       const own = change(before)
-      // Without the dates of the fleet, a new replica would take its first list for old, and show versions that are too young.
+      // Without the fleet's dates, a new replica would treat its first list as old, and show versions too early.
       const isNeeded = before === NO_DATES || (before.appeared === undefined && own.appeared !== undefined)
-      const history = await this.#parts.fleet().exchange(keyOf(name), before, { change, isNeeded })
+      const history = await this.#parts.fleet().exchange(toRecordKey(name), before, { change, isNeeded })
       if (before !== NO_DATES && isDeepStrictEqual(history, before)) return
       this.#loaded.set(name, history)
       this.#revision += 1
       // Lists are served on a full disk too. The dates stay in memory, and are written with the next change.
-      await records.put(keyOf(name), history).catch((error: unknown) => {
+      await records.put(toRecordKey(name), history).catch((error: unknown) => {
         log.warn({ address, err: error }, 'could not record the dates of versions')
       })
     })
   }
 
   async #load(name: string): Promise<History> {
-    const known = this.#loaded.get(name) ?? (await readStoredRecord(this.#parts, keyOf(name), History))
+    const known = this.#loaded.get(name) ?? (await readStoredRecord(this.#parts, toRecordKey(name), History))
     const history = known ?? NO_DATES
     this.#loaded.set(name, history)
     return history
   }
 }
 
-/** Another spelling of a module must not get a first list of its own, in which everything is old. */
-function nameOf(address: string): string {
+/** A case variant of a module must not get its own first list, in which every version counts as old. */
+function normalizeAddress(address: string): string {
   return address.toLowerCase()
 }
 
-function keyOf(name: string): RecordKey {
+function toRecordKey(name: string): RecordKey {
   return ['history', `${findKind(name)}s`, ...name.split('/')]
 }
 

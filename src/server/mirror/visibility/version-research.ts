@@ -25,16 +25,16 @@ import type { VersionHistory } from './version-history.ts'
 
 /** How long a request for something cached waits for its date. */
 const GRACE_MS = 1_500
-const ASK_FOR_MS = 30_000
-/** How long others wait for it, if there is another date to go by. */
-const PATIENCE_MS = 3_000
+const FETCH_TIMEOUT_MS = 30_000
+/** How long a request for an uncached version waits for its date, if there is a fallback date. */
+const MAX_WAIT_MS = 3_000
 /** The pause after a registry failed to give a date. */
 const BACK_OFF_MS = 10_000
 
 /** What the origin and the cache know about the versions of one address. Policies do not apply here. */
 export interface KnownVersions {
   rememberedList(): Promise<RememberedList<OriginList>>
-  /** As `OriginLists.getVersion`. */
+  /** See `VersionListCache.getVersion`. */
   getListed(version: Version, call: Call): Promise<{ readonly spelling: string }>
   /** True if the files of this version can no longer change, because a copy was cached. */
   isCached(version: Version): Promise<boolean>
@@ -42,7 +42,7 @@ export interface KnownVersions {
   fetchDetails(spelling: string, request: UpstreamRequest): Promise<JsonObject> | undefined
   /** Only for signed kinds: the recorded releases among these versions. */
   findReleases?(versions: readonly Version[]): Promise<Map<Version, Release | undefined>>
-  /** Only for signed kinds: as `Releases.get`. */
+  /** Only for signed kinds: as `ReleaseCache.get`. */
   getRelease?(version: Version, call: Call): Promise<Release>
 }
 
@@ -68,7 +68,7 @@ export class VersionResearch {
   readonly #flights = new SingleFlight<MirrorError | undefined>()
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
   /** The dates in each list. Jobs look up thousands of versions in the same list. */
-  readonly #stated = new WeakMap<OriginList['versions'], Map<Version, number | undefined>>()
+  readonly #listedDates = new WeakMap<OriginList['versions'], Map<Version, number | undefined>>()
 
   constructor(parts: VersionResearchParts) {
     this.#parts = parts
@@ -78,7 +78,7 @@ export class VersionResearch {
   async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionFacts[]> {
     const dates = await this.#findDates(item)
     const releases = await forAddress(this.#parts.kinds, item).findReleases?.(versions)
-    return versions.map((version) => factsOf(version, dates, releases?.get(version)))
+    return versions.map((version) => toProvenance(version, dates, releases?.get(version)))
   }
 
   /** The date that the registry gave, if it is known. @throws MirrorError `STORAGE_FAILED` */
@@ -88,29 +88,31 @@ export class VersionResearch {
 
   /**
    * The facts of one version. The origin is queried for those that are needed and not known yet.
-   * @throws MirrorError as `Releases.get` and `OriginLists.getVersion`; only `STORAGE_FAILED` if the version is cached
+   * @throws the same errors as `ReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if the
+   *   version is cached
    */
-  async get(item: ItemVersion, needs: Needs, call: Call): Promise<VersionFacts> {
-    const known = forAddress(this.#parts.kinds, item)
-    const isCached = await known.isCached(item.version)
-    let release = (await known.findReleases?.([item.version]))?.get(item.version)
+  async get(item: ItemVersion, required: Needs, call: Call): Promise<VersionFacts> {
+    const source = forAddress(this.#parts.kinds, item)
+    const isCached = await source.isCached(item.version)
+    let release = (await source.findReleases?.([item.version]))?.get(item.version)
     const isSealed = this.#parts.sources.isSealed(item.address.hostname)
-    const asking = needs.age && !isSealed ? await this.#askForDate(item, call, isCached) : undefined
-    if (asking !== undefined) await settledWithin(asking.done, (isCached ? GRACE_MS : PATIENCE_MS) - asking.ageMs)
+    const dateFetch = required.age && !isSealed ? await this.#startDateFetch(item, call, isCached) : undefined
+    if (dateFetch !== undefined)
+      await settledWithin(dateFetch.done, (isCached ? GRACE_MS : MAX_WAIT_MS) - dateFetch.ageMs)
     const dates = await this.#findDates(item)
-    const needsSignature = needs.signers || typeof dates.publishedAt(item.version) !== 'number'
-    if (needsSignature && (release === undefined || (needs.current && !isCached))) {
-      release = await known.getRelease?.(item.version, call)
+    const needsSignature = required.signers || typeof dates.publishedAt(item.version) !== 'number'
+    if (needsSignature && (release === undefined || (required.current && !isCached))) {
+      release = await source.getRelease?.(item.version, call)
     }
-    const facts = factsOf(item.version, dates, release)
-    if (asking === undefined || isCached || facts.releasedAt !== 0) return facts
-    // With no date at all it would count as old, and an outage must not make it so.
-    const failure = await waitFor(asking.done, call.deadline.signal, {
+    const facts = toProvenance(item.version, dates, release)
+    if (dateFetch === undefined || isCached || facts.releasedAt !== 0) return facts
+    // A version without any date counts as old, and an outage must not cause that.
+    const failure = await waitFor(dateFetch.done, call.deadline.signal, {
       name: nameOf(item),
       hostname: item.address.hostname,
     })
     if (failure !== undefined) throw failure
-    return factsOf(item.version, await this.#findDates(item), release)
+    return toProvenance(item.version, await this.#findDates(item), release)
   }
 
   /** A function that is true until another date is learned. */
@@ -126,7 +128,7 @@ export class VersionResearch {
   }
 
   /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
-  async #askForDate(item: ItemVersion, call: Call, isCached: boolean) {
+  async #startDateFetch(item: ItemVersion, call: Call, isCached: boolean) {
     const { kinds, now } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
     if (!isCached) await forAddress(kinds, item).getListed(item.version, call)
@@ -148,11 +150,11 @@ export class VersionResearch {
 
   async #fetchDate(item: ItemVersion, { hops }: Call): Promise<void> {
     const { history, kinds, shutdown } = this.#parts
-    const known = forAddress(kinds, item)
-    const deadline = createDeadline(ASK_FOR_MS)
-    const { spelling } = await known.getListed(item.version, { deadline, hops })
+    const source = forAddress(kinds, item)
+    const deadline = createDeadline(FETCH_TIMEOUT_MS)
+    const { spelling } = await source.getListed(item.version, { deadline, hops })
     const request = { signal: AbortSignal.any([deadline.signal, shutdown]), hops }
-    const details = await known.fetchDetails(spelling, request)?.catch((error: unknown) => {
+    const details = await source.fetchDetails(spelling, request)?.catch((error: unknown) => {
       if (!hasNoDetails(error)) throw error
     })
     await history.setPublished(formatItemAddress(item), item.version, readPublishedAt(details ?? {}) ?? null)
@@ -162,18 +164,19 @@ export class VersionResearch {
     const { history, kinds } = this.#parts
     const { found } = await forAddress(kinds, item).rememberedList()
     const listed = found !== undefined && 'list' in found ? found.list.versions : []
-    const stated = this.#stated.get(listed) ?? new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
-    this.#stated.set(listed, stated)
+    const listedDates =
+      this.#listedDates.get(listed) ?? new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
+    this.#listedDates.set(listed, listedDates)
     const { appeared = {}, published } = await history.get(formatItemAddress(item))
     const publishedAt = (version: Version) => {
-      const [current, first] = [stated.get(version), published[version]]
+      const [current, first] = [listedDates.get(version), published[version]]
       return current === undefined ? first : Math.min(current, first ?? current)
     }
     return { appeared, publishedAt }
   }
 }
 
-/** The protocols do not demand details. Registries without them return 404, another 4xx, 501, or with their web page. */
+/** Details are optional in the protocols. Registries without them return 404, another 4xx, 501 or a web page. */
 function hasNoDetails(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   if (error.code === 'UPSTREAM_INVALID') return true
@@ -187,8 +190,8 @@ interface Dates {
   readonly publishedAt: (version: Version) => number | null | undefined
 }
 
-/** Without a date of the registry, the later of signature and appearance counts: a signer can backdate a signature. */
-function factsOf(version: Version, { appeared, publishedAt }: Dates, release: Release | undefined): VersionFacts {
+/** If the registry has no date, the later of signing and first appearance is used, because signers can backdate. */
+function toProvenance(version: Version, { appeared, publishedAt }: Dates, release: Release | undefined): VersionFacts {
   const signers = Object.values(release?.platforms ?? {}).map(({ authentication }) =>
     authentication.rule === 'signed-checksums' ? authentication.signer : undefined,
   )

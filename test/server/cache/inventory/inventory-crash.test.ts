@@ -19,19 +19,19 @@ const cases = [
 ]
 
 it.each(cases)(
-  'is what the records say after kill -9 right $moment the record of a $what',
+  'the inventory matches the records after kill -9 just $moment a $what changes the record',
   async ({ what, moment, held }) => {
     await using temp = await makeTempFolder()
     const child = spawn(process.execPath, [SCRIPT, temp.path, moment, what], { stdio: 'inherit' })
     expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
-    await using folder = await openDataDirectory({ dataDir: temp.path, log: silentLog() })
-    await using journal = await folder.openJournal('inventory')
-    const stock = openStock({ records: folder.records, journal })
-    const recorded = await recordedItems(stock.itemRecords)
+    await using directory = await openDataDirectory({ dataDir: temp.path, log: silentLog() })
+    await using journal = await directory.openJournal('inventory')
+    const cache = openStock({ records: directory.records, journal })
+    const recorded = await recordedItems(cache.itemRecords)
     expect(recorded).toHaveLength(held)
-    // Nothing but the snapshot, its changes, and the records that they name.
+    // Block reconciliation, so that only the journal and the records that it names are read.
     const go = Promise.withResolvers<void>()
-    const heldBack = stock.itemRecords.map(
+    const heldBack = cache.itemRecords.map(
       (records): ItemRecords => ({
         kind: records.kind,
         readItem: (name) => records.readItem(name),
@@ -44,11 +44,11 @@ it.each(cases)(
       }),
     )
     const stop = new AbortController()
-    const started = stock.inventory.start(heldBack, stop.signal)
-    await stock.inventory.whenComplete(AbortSignal.timeout(10_000))
-    expect(stock.inventory.all()).toEqual(recorded)
+    const started = cache.inventory.start(heldBack, stop.signal)
+    await cache.inventory.whenComplete(AbortSignal.timeout(10_000))
+    expect(cache.inventory.all()).toEqual(recorded)
     go.resolve()
     await started
-    expect(stock.inventory.all()).toEqual(recorded)
+    expect(cache.inventory.all()).toEqual(recorded)
   },
 )

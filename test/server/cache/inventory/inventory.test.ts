@@ -13,11 +13,11 @@ import { digestOf, itemOf, never, openStock, packageId, recordedItems, releaseRe
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
 const C = 'acme/c 1.0.0 linux_amd64'
-const full = (text: string): string => `registry.example.test/${text}`
+const withHost = (text: string): string => `registry.example.test/${text}`
 const namesOf = (inventory: Inventory): string[] => inventory.all().map(({ name }) => name)
 
-/** Records of packages that know nothing, except for what a test adds. */
-function recordsOf(parts: Partial<ItemRecords>): ItemRecords {
+/** An empty record store, with the methods that a test overrides. */
+function createRecordStub(parts: Partial<ItemRecords>): ItemRecords {
   return {
     kind: 'provider',
     readItem: async () => undefined,
@@ -28,8 +28,8 @@ function recordsOf(parts: Partial<ItemRecords>): ItemRecords {
   }
 }
 
-/** Records that can be held back: then only the snapshot can tell. */
-class HeldBackRecords implements ItemRecords {
+/** Blocks the listing of records until `go` resolves, so that only the snapshot is available. */
+class BlockedRecords implements ItemRecords {
   readonly kind
   readonly #inner: ItemRecords
   readonly go = Promise.withResolvers<void>()
@@ -57,7 +57,7 @@ class HeldBackRecords implements ItemRecords {
   }
 }
 
-it('without a snapshot it is built from the records, and the next start does not need them', async () => {
+it('the inventory is built from the records once, and loaded from its snapshot at the next start', async () => {
   const state = new MemoryStateStore()
   const journal = await state.journal('inventory')
   const before = openStock({ journal })
@@ -68,23 +68,23 @@ it('without a snapshot it is built from the records, and the next start does not
   expect(fresh.inventory.isComplete).toBe(false)
   await fresh.inventory.start(fresh.itemRecords, never)
   expect(fresh.inventory.isComplete).toBe(true)
-  expect(namesOf(fresh.inventory)).toEqual([full(A), full('acme/vpc/aws 1.0.0')])
-  expect(fresh.inventory.get(full('acme/vpc/aws 1.0.0'))?.earlier).toEqual([digestOf('old')])
+  expect(namesOf(fresh.inventory)).toEqual([withHost(A), withHost('acme/vpc/aws 1.0.0')])
+  expect(fresh.inventory.get(withHost('acme/vpc/aws 1.0.0'))?.earlier).toEqual([digestOf('old')])
   await before.inventory.start(before.itemRecords, never)
 
   const after = openStock({ records: before.records, journal })
-  const heldBack = after.itemRecords.map((source) => new HeldBackRecords(source))
-  const started = after.inventory.start(heldBack, never)
+  const blocked = after.itemRecords.map((source) => new BlockedRecords(source))
+  const started = after.inventory.start(blocked, never)
   await after.inventory.whenComplete(never)
   expect(after.inventory.all()).toEqual(before.inventory.all())
   expect(after.inventory.needs(digestOf('sums of c'))).toBe(true)
   expect(after.inventory.needs(digestOf('sums of nobody'))).toBe(false)
-  for (const { go } of heldBack) go.resolve()
+  for (const { go } of blocked) go.resolve()
   await started
   await after.inventory.whenReconciled(never)
 })
 
-it('a change is visible at once, and to the next process too', async () => {
+it('an inventory change is visible immediately, and after a restart', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
   const before = openStock({ journal })
   await before.inventory.start(before.itemRecords, never)
@@ -93,26 +93,26 @@ it('a change is visible at once, and to the next process too', async () => {
   await before.save(A, 'other bytes')
   await before.remove(B)
   await before.save(C)
-  expect(namesOf(before.inventory)).toEqual([full(A), full(C)])
-  expect(before.inventory.get(full(A))).toEqual(itemOf(full(A), 'other bytes'))
-  expect(before.removed).toEqual([full(B)])
+  expect(namesOf(before.inventory)).toEqual([withHost(A), withHost(C)])
+  expect(before.inventory.get(withHost(A))).toEqual(itemOf(withHost(A), 'other bytes'))
+  expect(before.removed).toEqual([withHost(B)])
 
   const after = openStock({ records: new MemoryRecordStore(), journal })
   void after.inventory.start(
-    after.itemRecords.map((source) => new HeldBackRecords(source)),
+    after.itemRecords.map((source) => new BlockedRecords(source)),
     never,
   )
   await after.inventory.whenComplete(never)
   expect(after.inventory.all()).toEqual(before.inventory.all())
 })
 
-it('the records win: differences are corrected and logged', async () => {
+it('an inventory that differs from the records is corrected and saved', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
   const before = openStock({ journal })
   for (const text of [A, B]) await before.save(text)
   await before.saveModule('acme/vpc/aws 1.0.0')
   await before.inventory.start(before.itemRecords, never)
-  // Another inventory: this one learns nothing of it.
+  // These changes bypass the journal.
   const behind = openStock({ records: before.records })
   await behind.remove(A)
   await behind.save(B, 'other bytes')
@@ -120,27 +120,27 @@ it('the records win: differences are corrected and logged', async () => {
   const after = openStock({ records: before.records, journal })
   await after.inventory.start(after.itemRecords, never)
   expect(after.inventory.all().map(({ name, digest }) => [name, digest])).toEqual([
-    [full(B), digestOf('other bytes')],
-    [full(C), digestOf(C)],
-    [full('acme/vpc/aws 1.0.0'), digestOf('acme/vpc/aws 1.0.0')],
+    [withHost(B), digestOf('other bytes')],
+    [withHost(C), digestOf(C)],
+    [withHost('acme/vpc/aws 1.0.0'), digestOf('acme/vpc/aws 1.0.0')],
   ])
-  expect(after.removed).toEqual([full(A)])
+  expect(after.removed).toEqual([withHost(A)])
   const last = openStock({ records: new MemoryRecordStore(), journal })
   void last.inventory.start(
-    last.itemRecords.map((source) => new HeldBackRecords(source)),
+    last.itemRecords.map((source) => new BlockedRecords(source)),
     never,
   )
   await last.inventory.whenComplete(never)
   expect(last.inventory.all()).toEqual(after.inventory.all())
 })
 
-it('changes that are made during a comparison are kept', async () => {
-  const stock = openStock()
-  for (const text of [A, B]) await stock.save(text)
-  const fresh = openStock({ records: stock.records })
+it('inventory changes that are made during reconciliation are kept', async () => {
+  const cache = openStock()
+  for (const text of [A, B]) await cache.save(text)
+  const fresh = openStock({ records: cache.records })
   const [packages] = fresh.itemRecords
   if (packages === undefined) throw new Error('no source')
-  const during = recordsOf({
+  const during = createRecordStub({
     readItem: (name) => packages.readItem(name),
     async *recorded() {
       const parts = await Array.fromAsync(packages.recorded())
@@ -152,18 +152,18 @@ it('changes that are made during a comparison are kept', async () => {
   })
   await fresh.inventory.start([during], never)
   expect(fresh.inventory.all()).toEqual(await recordedItems(fresh.itemRecords))
-  expect(namesOf(fresh.inventory)).toEqual([full(B), full(C)])
+  expect(namesOf(fresh.inventory)).toEqual([withHost(B), withHost(C)])
 })
 
-it('a change that started before a comparison and ends during it is kept', async () => {
-  const stock = openStock()
-  await stock.save(A)
-  await stock.inventory.start(stock.itemRecords, never)
-  const [packages] = stock.itemRecords
+it('an inventory change that starts before reconciliation and ends during it is kept', async () => {
+  const cache = openStock()
+  await cache.save(A)
+  await cache.inventory.start(cache.itemRecords, never)
+  const [packages] = cache.itemRecords
   if (packages === undefined) throw new Error('no source')
   const write = Promise.withResolvers<CachedItem | undefined>()
-  const changing = stock.inventory.change(full(A), () => write.promise)
-  const during = recordsOf({
+  const changing = cache.inventory.change(withHost(A), () => write.promise)
+  const during = createRecordStub({
     async *recorded() {
       const parts = await Array.fromAsync(packages.recorded())
       write.resolve(undefined)
@@ -171,64 +171,64 @@ it('a change that started before a comparison and ends during it is kept', async
       yield* parts
     },
   })
-  await stock.inventory.start([during], never)
-  expect(namesOf(stock.inventory)).toEqual([])
+  await cache.inventory.start([during], never)
+  expect(namesOf(cache.inventory)).toEqual([])
 })
 
-it('a journal without a snapshot is ignored', async () => {
-  for (const entries of [[], [{ format: 2 }, { item: full(A) }], ['?'], [{ gone: full(A) }]]) {
+it('an inventory journal without a snapshot is ignored', async () => {
+  for (const entries of [[], [{ format: 2 }, { item: withHost(A) }], ['?'], [{ gone: withHost(A) }]]) {
     const journal = await new MemoryStateStore().journal('inventory')
     await journal.replace(entries)
-    const stock = openStock({ journal })
-    const heldBack = stock.itemRecords.map((source) => new HeldBackRecords(source))
-    const started = stock.inventory.start(heldBack, never)
-    await expect(stock.inventory.whenComplete(AbortSignal.timeout(20))).rejects.toThrow()
-    for (const { go } of heldBack) go.resolve()
+    const cache = openStock({ journal })
+    const blocked = cache.itemRecords.map((source) => new BlockedRecords(source))
+    const started = cache.inventory.start(blocked, never)
+    await expect(cache.inventory.whenComplete(AbortSignal.timeout(20))).rejects.toThrow()
+    for (const { go } of blocked) go.resolve()
     await started
-    expect(stock.inventory.isComplete).toBe(true)
+    expect(cache.inventory.isComplete).toBe(true)
   }
 })
 
-it('unreadable lines are ignored', async () => {
+it('unreadable lines in the inventory journal are ignored', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
   const before = openStock({ journal })
   await before.save(A)
   await before.inventory.start(before.itemRecords, never)
-  for (const line of [7, null, { item: full(B), digest: 'no digest', size: 1, cachedAt: 1 }, { evidence: ['x'] }]) {
+  for (const line of [7, null, { item: withHost(B), digest: 'no digest', size: 1, cachedAt: 1 }, { evidence: ['x'] }]) {
     await journal.append(line)
   }
   await before.save(C)
   const after = openStock({ records: before.records, journal })
   void after.inventory.start(
-    after.itemRecords.map((source) => new HeldBackRecords(source)),
+    after.itemRecords.map((source) => new BlockedRecords(source)),
     never,
   )
   await after.inventory.whenComplete(never)
-  expect(namesOf(after.inventory)).toEqual([full(A), full(C)])
+  expect(namesOf(after.inventory)).toEqual([withHost(A), withHost(C)])
 })
 
-it('after a failed write, the inventory has what is on disk', async () => {
+it('the inventory matches the disk after a failed write', async () => {
   const records = new MemoryRecordStore()
-  const stock = openStock({ records })
-  await stock.save(A)
-  await stock.inventory.start(stock.itemRecords, never)
+  const cache = openStock({ records })
+  await cache.save(A)
+  await cache.inventory.start(cache.itemRecords, never)
   const put = records.put.bind(records)
   records.put = async () => {
     throw new Error('full')
   }
-  await expect(stock.save(A, 'other bytes')).rejects.toThrow('full')
-  await expect(stock.save(B)).rejects.toThrow('full')
-  // Written, but its folder could not be synced.
+  await expect(cache.save(A, 'other bytes')).rejects.toThrow('full')
+  await expect(cache.save(B)).rejects.toThrow('full')
+  // Written, but its directory could not be synced.
   records.put = async (key, document) => {
     await put(key, document)
     throw new Error('sync')
   }
-  await expect(stock.save(C)).rejects.toThrow('sync')
-  expect(stock.inventory.all()).toEqual([itemOf(full(A), A), itemOf(full(C), C)])
-  expect((await stock.cachedProviders.find(packageId(C))).archives.size).toBe(1)
+  await expect(cache.save(C)).rejects.toThrow('sync')
+  expect(cache.inventory.all()).toEqual([itemOf(withHost(A), A), itemOf(withHost(C), C)])
+  expect((await cache.cachedProviders.find(packageId(C))).archives.size).toBe(1)
 })
 
-it('a journal that cannot be written causes one log line and no other harm', async () => {
+it('write errors in the inventory journal are logged once, and do not fail changes', async () => {
   const lines: string[] = []
   const log = createLog({ level: 'warn', format: 'json' }, { write: (line) => lines.push(line) })
   const failure = async (): Promise<never> => {
@@ -241,16 +241,16 @@ it('a journal that cannot be written causes one log line and no other harm', asy
     [Symbol.asyncDispose]: async () => undefined,
   }
   const inventory = new Inventory({ log, journal })
-  for (const text of [A, B, C]) await inventory.change(full(text), async () => itemOf(full(text)))
+  for (const text of [A, B, C]) await inventory.change(withHost(text), async () => itemOf(withHost(text)))
   await inventory.start([], never)
   expect(lines).toHaveLength(1)
 })
 
-it('a failed read of the records is logged, and an incomplete inventory does not count as complete', async () => {
+it('the inventory stays incomplete if the records cannot be read', async () => {
   const stop = new AbortController()
   const inventory = new Inventory({ log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }) })
-  const source = recordsOf({
-    // biome-ignore lint/correctness/useYield: it fails before
+  const source = createRecordStub({
+    // biome-ignore lint/correctness/useYield: it throws before it yields
     async *recorded() {
       throw new Error('the disk')
     },
@@ -263,7 +263,7 @@ it('a failed read of the records is logged, and an incomplete inventory does not
   await inventory.close()
 })
 
-it('a new snapshot is written before the journal grows too long, even while records are being written', async () => {
+it('a long inventory journal is compacted, even while a record is being written', async () => {
   const state = new MemoryStateStore()
   const journal = await state.journal('inventory')
   let replaced = 0
@@ -282,14 +282,14 @@ it('a new snapshot is written before the journal grows too long, even while reco
   })
   await inventory.start([], never)
   const pending = Promise.withResolvers<CachedItem | undefined>()
-  const changing = inventory.change(full(B), () => pending.promise)
+  const changing = inventory.change(withHost(B), () => pending.promise)
   replaced = 0
   for (let n = 0; replaced === 0 && n < 20_000; n += 1)
-    await inventory.change(full(A), async () => itemOf(full(A), `${n}`))
+    await inventory.change(withHost(A), async () => itemOf(withHost(A), `${n}`))
   await inventory.close()
   const lines = await Array.fromAsync(journal.read())
   expect(lines.length).toBeLessThan(20)
-  expect(lines).toContainEqual({ changing: full(B) })
+  expect(lines).toContainEqual({ changing: withHost(B) })
   pending.resolve(undefined)
   await changing
 }, 120_000)

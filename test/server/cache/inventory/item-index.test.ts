@@ -16,50 +16,56 @@ const names = [
   'a.test/other/vpc/aws 1.0.0',
 ]
 
-function filled(): ItemIndex {
+function createIndex(): ItemIndex {
   const index = new ItemIndex()
   for (const name of names.toReversed()) index.set(itemOf(name))
   return index
 }
 
-function found(query: Partial<ItemQuery>): string[] {
-  return filled()
+function findNames(query: Partial<ItemQuery>): string[] {
+  return createIndex()
     .page({ kind: 'provider', limit: 100, ...query })
     .items.map(({ name }) => name)
 }
 
-describe('a page', () => {
-  it('has one kind, sorted by name', () => {
-    expect(found({})).toEqual(names.slice(0, 7))
-    expect(found({ kind: 'module' })).toEqual(names.slice(7))
+describe('CachedItemIndex.page', () => {
+  it('lists only providers or only modules, sorted by name', () => {
+    expect(findNames({})).toEqual(names.slice(0, 7))
+    expect(findNames({ kind: 'module' })).toEqual(names.slice(7))
   })
 
-  it('has only items whose address matches in every part', () => {
-    expect(found({ origin: 'a.test' })).toEqual(names.slice(0, 6))
-    expect(found({ origin: 'a.test', namespace: 'acme' })).toEqual(names.slice(1, 6))
-    expect(found({ origin: 'a.test', namespace: 'acme', type: 'widget' })).toEqual(names.slice(2, 5))
-    expect(found({ namespace: 'acme-x' })).toEqual(names.slice(0, 1))
-    expect(found({ type: 'widget' })).toEqual([names[0], names[2], names[3], names[4], names[6]])
-    expect(found({ origin: 'a.test', type: 'widget' })).toEqual([names[0], names[2], names[3], names[4]])
-    expect(found({ kind: 'module', name: 'vpc', type: 'aws' })).toEqual([names[7], names[9]])
-    expect(found({ origin: 'a' })).toEqual([])
+  it('lists only items that match every given part of the address', () => {
+    expect(findNames({ origin: 'a.test' })).toEqual(names.slice(0, 6))
+    expect(findNames({ origin: 'a.test', namespace: 'acme' })).toEqual(names.slice(1, 6))
+    expect(findNames({ origin: 'a.test', namespace: 'acme', type: 'widget' })).toEqual(names.slice(2, 5))
+    expect(findNames({ namespace: 'acme-x' })).toEqual(names.slice(0, 1))
+    expect(findNames({ type: 'widget' })).toEqual([names[0], names[2], names[3], names[4], names[6]])
+    expect(findNames({ origin: 'a.test', type: 'widget' })).toEqual([names[0], names[2], names[3], names[4]])
+    expect(findNames({ kind: 'module', name: 'vpc', type: 'aws' })).toEqual([names[7], names[9]])
+    expect(findNames({ origin: 'a' })).toEqual([])
   })
 
-  it('can be narrowed to exactly one version and platform', () => {
-    expect(found({ origin: 'a.test', namespace: 'acme', type: 'widget', version: '1.0.0' })).toEqual(names.slice(2, 4))
-    expect(found({ version: '1.0.0', platform: 'darwin_arm64' })).toEqual([names[2]])
-    expect(found({ kind: 'module', name: 'vpc', version: '1.0.0' })).toEqual(names.slice(7))
-    expect([...found({ version: '1.0' }), ...found({ version: '1.0..' }), ...found({ platform: 'linux' })]).toEqual([])
+  it('filters items by exact version and platform', () => {
+    expect(findNames({ origin: 'a.test', namespace: 'acme', type: 'widget', version: '1.0.0' })).toEqual(
+      names.slice(2, 4),
+    )
+    expect(findNames({ version: '1.0.0', platform: 'darwin_arm64' })).toEqual([names[2]])
+    expect(findNames({ kind: 'module', name: 'vpc', version: '1.0.0' })).toEqual(names.slice(7))
+    expect([
+      ...findNames({ version: '1.0' }),
+      ...findNames({ version: '1.0..' }),
+      ...findNames({ platform: 'linux' }),
+    ]).toEqual([])
   })
 
-  it('can be searched for any part of a name, in upper or lower case', () => {
-    expect(found({ q: 'WIDGET 1.0.0 d' })).toEqual([names[2]])
-    expect(found({ q: 'widget', namespace: 'acme-x' })).toEqual([names[0]])
-    expect(found({ q: 'nothing' })).toEqual([])
+  it('searches item names by substring, ignoring case', () => {
+    expect(findNames({ q: 'WIDGET 1.0.0 d' })).toEqual([names[2]])
+    expect(findNames({ q: 'widget', namespace: 'acme-x' })).toEqual([names[0]])
+    expect(findNames({ q: 'nothing' })).toEqual([])
   })
 
-  it('says where the next page begins, if there is one', () => {
-    const index = filled()
+  it('returns a cursor only if there is another page', () => {
+    const index = createIndex()
     const first = index.page({ kind: 'provider', namespace: 'acme', limit: 5 })
     expect(first.next).toBe(names[5])
     expect(index.page({ kind: 'provider', namespace: 'acme', limit: 6 }).next).toBeUndefined()
@@ -67,17 +73,17 @@ describe('a page', () => {
     expect(rest).toEqual({ items: [itemOf(names[6] ?? '')] })
   })
 
-  it('misses and repeats no item that stays, even if others come and go', () => {
+  it('neither skips nor repeats an item when others are added or removed between pages', () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(60), { maxLength: 30 }),
         fc.array(fc.nat(60)),
         fc.integer({ min: 1, max: 7 }),
-        (held, changes, limit) => {
+        (initial, changes, limit) => {
           const name = (n: number): string => `a.test/acme/p${n % 7} 1.${n}.0 linux_amd64`
           const index = new ItemIndex()
-          for (const n of held) index.set(itemOf(name(n)))
-          const stays = new Set(held.map(name))
+          for (const n of initial) index.set(itemOf(name(n)))
+          const stays = new Set(initial.map(name))
           const seen: string[] = []
           let after: string | undefined
           do {
@@ -97,8 +103,8 @@ describe('a page', () => {
   })
 })
 
-describe('the index', () => {
-  it('knows all items that share a blob', () => {
+describe('CachedItemIndex', () => {
+  it('finds all items that share a blob', () => {
     const index = new ItemIndex()
     const [a, b] = [
       itemOf('a.test/acme/a 1.0.0 linux_amd64', 'same'),
@@ -118,8 +124,8 @@ describe('the index', () => {
     expect(index.ownersOf(digestOf('new'))).toHaveLength(1)
   })
 
-  it('counts items and bytes, for all origins and for one', () => {
-    const index = filled()
+  it('counts items in total and by origin, and sums their sizes', () => {
+    const index = createIndex()
     expect([index.count('provider'), index.count('module')]).toEqual([7, 3])
     expect([
       index.count('provider', 'a.test'),

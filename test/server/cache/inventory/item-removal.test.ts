@@ -6,79 +6,79 @@ import { digestOf, itemOf, moduleId, NO_PINS, never, openStock, packageId, relea
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
-const full = (text: string): string => `registry.example.test/${text}`
+const withHost = (text: string): string => `registry.example.test/${text}`
 
 let blobs: MemoryBlobStore
-let stock: ReturnType<typeof openStock>
+let cache: ReturnType<typeof openStock>
 let removal: ItemRemoval
 
 beforeEach(async () => {
-  stock = openStock()
-  blobs = stock.blobs
-  removal = new ItemRemoval({ ...stock, pins: NO_PINS })
-  await stock.inventory.start(stock.itemRecords, never)
+  cache = openStock()
+  blobs = cache.blobs
+  removal = new ItemRemoval({ ...cache, pins: NO_PINS })
+  await cache.inventory.start(cache.itemRecords, never)
 })
 
-async function holds(content: string): Promise<boolean> {
+async function hasBlob(content: string): Promise<boolean> {
   return (await blobs.stat(digestOf(content))) !== undefined
 }
 
-async function hold(text: string, content = text): Promise<void> {
+async function addItem(text: string, content = text): Promise<void> {
   await blobs.put(Buffer.from(content))
-  await stock.save(text, content)
+  await cache.save(text, content)
 }
 
 function remove(name: string): Promise<number> {
-  const item = stock.inventory.get(full(name))
+  const item = cache.inventory.get(withHost(name))
   if (item === undefined) throw new Error(`${name} is not held`)
   return removal.remove(item, 'purged')
 }
 
-it('removes the record and the blob, and returns their size', async () => {
-  await hold(A)
+it('removing an item deletes its record and blob, and returns the freed bytes', async () => {
+  await addItem(A)
   expect(await remove(A)).toBe(A.length)
-  expect(await holds(A)).toBe(false)
-  expect((await stock.cachedProviders.find(packageId(A))).archives.size).toBe(0)
-  expect(stock.inventory.count('provider')).toBe(0)
+  expect(await hasBlob(A)).toBe(false)
+  expect((await cache.cachedProviders.find(packageId(A))).archives.size).toBe(0)
+  expect(cache.inventory.count('provider')).toBe(0)
 })
 
-it('a blob that two items share is deleted with the second one', async () => {
-  await hold(A, 'same')
-  await hold(B, 'same')
+it('a blob that two items share is deleted only when both are removed', async () => {
+  await addItem(A, 'same')
+  await addItem(B, 'same')
   expect(await remove(A)).toBe(0)
-  expect(await holds('same')).toBe(true)
+  expect(await hasBlob('same')).toBe(true)
   expect(await remove(B)).toBe(4)
-  expect(await holds('same')).toBe(false)
+  expect(await hasBlob('same')).toBe(false)
 })
 
-it('a blob that is evidence of a release stays, even if it is an archive too', async () => {
-  await writeTo(stock.cachedProviders).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
-  await hold(A, 'sums of b')
+it('removing an item keeps its blob if a release uses it as a checksum file', async () => {
+  await writeTo(cache.cachedProviders).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
+  await addItem(A, 'sums of b')
   expect(await remove(A)).toBe(0)
-  expect(await holds('sums of b')).toBe(true)
+  expect(await hasBlob('sums of b')).toBe(true)
 })
 
-it('a module is removed with the blobs of its earlier states', async () => {
+it('removing a module also deletes the archives of its earlier commits', async () => {
   for (const content of ['new', 'old']) await blobs.put(Buffer.from(content))
-  await stock.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
+  await cache.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
   expect(await remove('acme/vpc/aws 1.0.0')).toBe(6)
-  expect([await holds('new'), await holds('old')]).toEqual([false, false])
+  expect([await hasBlob('new'), await hasBlob('old')]).toEqual([false, false])
   const { address, version } = moduleId('acme/vpc/aws 1.0.0')
-  expect(await stock.modules.find({ address, version })).toBeUndefined()
+  expect(await cache.modules.find({ address, version })).toBeUndefined()
 })
 
-it('an item that was stored again since it was chosen stays', async () => {
-  await hold(A, 'new')
-  await removal.remove(itemOf(full(A), 'old'), 'invalid')
-  expect(stock.inventory.has(full(A))).toBe(true)
+it('an item is not removed if it was replaced after it was selected for removal', async () => {
+  await addItem(A, 'new')
+  await removal.remove(itemOf(withHost(A), 'old'), 'invalid')
+  expect(cache.inventory.has(withHost(A))).toBe(true)
 })
 
 it.each([
   ['evicted', true],
   ['purged', false],
-] as const)('an item that is being read and is to be %s stays: %s', async (reason, stays) => {
-  await hold(A)
-  await using _reading = await stock.holds.hold(digestOf(A), 'reading')
-  await removal.remove(itemOf(full(A), A), reason)
-  expect([stock.inventory.has(full(A)), await holds(A)]).toEqual([stays, stays])
+] as const)('only eviction spares an item that is being read (%s, stays: %s)', async (reason, stays) => {
+  await addItem(A)
+  await using _reading = await cache.holds.hold(digestOf(A), 'reading')
+  await removal.remove(itemOf(withHost(A), A), reason)
+  expect([cache.inventory.has(withHost(A)), await hasBlob(A)]).toEqual([stays, stays])
 })

@@ -30,7 +30,6 @@ import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 export const AT = '2026-11-30T12:00:00.000Z'
 export const never = new AbortController().signal
 
-/** The digest of a text: blobs of tests are texts. */
 export function digestOf(text: string): Sha256 {
   return assertSha256(sha256(Buffer.from(text)))
 }
@@ -148,14 +147,13 @@ export function openStock({
   return { records, blobs, holds, inventory, cachedProviders, modules, itemRecords, removed, save, remove, saveModule }
 }
 
-/** What the records say, read anew. */
 export async function recordedItems(itemRecords: readonly ItemRecords[]): Promise<CachedItem[]> {
   const items: CachedItem[] = []
   for (const records of itemRecords) for await (const part of records.recorded()) items.push(...part.items)
   return items.sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** The part of the table of kinds that `Stock` needs. */
+/** The part of the table of kinds that listings need. */
 export function describingKinds(
   parts: Parameters<typeof describePackages>[0] & { modules: CachedModules } & Pick<ModuleCallsReader, 'read'>,
 ): StockParts['kinds'] {

@@ -16,40 +16,40 @@ import {
 } from './stock-fixture.ts'
 
 const A = 'acme/widget 1.0.0 linux_amd64'
-const full = (text: string): string => `registry.example.test/${text}`
+const withHost = (text: string): string => `registry.example.test/${text}`
 const h1 = parsePackageHash(`h1:${'a'.repeat(43)}=`)
 
 let parts: ReturnType<typeof openStock>
-let stock: Stock
-let asked: ModuleRecord[]
+let cacheListing: Stock
+let readRecords: ModuleRecord[]
 
 beforeEach(async () => {
   parts = openStock()
-  asked = []
-  stock = new Stock({
+  readRecords = []
+  cacheListing = new Stock({
     ...parts,
     usage: {
       of: (name) =>
-        name === full(A) ? { lastUsedAt: Date.parse(AT) + 5, hits: 7 } : { lastUsedAt: undefined, hits: 0 },
+        name === withHost(A) ? { lastUsedAt: Date.parse(AT) + 5, hits: 7 } : { lastUsedAt: undefined, hits: 0 },
     },
-    pins: { setsOf: (name) => (name === full(A) ? ['ci'] : []) },
+    pins: { setsOf: (name) => (name === withHost(A) ? ['ci'] : []) },
     kinds: describingKinds({
       ...parts,
       hashes: { find: async (digest) => (digest === digestOf(A) && h1 !== undefined ? [h1] : undefined) },
       read: async (record) => {
-        asked.push(record)
-        return { modules: [], otherSources: [], providers: [{ source: full('acme/widget'), version: '~> 1.0' }] }
+        readRecords.push(record)
+        return { modules: [], otherSources: [], providers: [{ source: withHost('acme/widget'), version: '~> 1.0' }] }
       },
     }),
   })
   await parts.inventory.start(parts.itemRecords, never)
 })
 
-const packages = (query: Partial<StockQuery> = {}) => stock.list('provider', { limit: 100, ...query }, never)
-const modules = (query: Partial<StockQuery> = {}) => stock.list('module', { limit: 100, ...query }, never)
+const packages = (query: Partial<StockQuery> = {}) => cacheListing.list('provider', { limit: 100, ...query }, never)
+const modules = (query: Partial<StockQuery> = {}) => cacheListing.list('module', { limit: 100, ...query }, never)
 
-describe('a row', () => {
-  it('of a package is exactly what the admin API promises', async () => {
+describe('rows in the list of cached items', () => {
+  it('a package row has exactly the fields of the admin API schema', async () => {
     await parts.save(A)
     const release = { ...releaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
     await writeTo(parts.cachedProviders).saveRelease(packageId(A), release)
@@ -57,7 +57,7 @@ describe('a row', () => {
     expect(page).toEqual({
       items: [
         {
-          item: full(A),
+          item: withHost(A),
           ...{ origin: 'registry.example.test', namespace: 'acme', type: 'widget', version: '1.0.0' },
           ...{ platform: 'linux_amd64', filename: 'widget.zip', size: A.length, digest: digestOf(A) },
           hashes: [`zh:${digestOf(A)}`, h1],
@@ -71,7 +71,7 @@ describe('a row', () => {
     expect(CachedPackage.strict().parse(page.items[0])).toEqual(page.items[0])
   })
 
-  it('of a signed package names the signer, but no internal files', async () => {
+  it("a signed package's row has the signer, but no digests of verification files", async () => {
     const signer = { keyId: 'A', fingerprint: 'a', userId: 'Acme', signedAt: AT, keyExpired: false, weak: false }
     const digest = digestOf(A)
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
@@ -82,28 +82,28 @@ describe('a row', () => {
     expect(CachedPackage.strict().parse(row)).toEqual(row)
   })
 
-  it('of a module has what its files call, and when its first state was seen', async () => {
+  it("a module row has the module's dependencies and the time when it was first seen", async () => {
     await parts.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
     const page = await modules()
     const [row] = page.items
     expect(row).toMatchObject({
       ...{
-        item: full('acme/vpc/aws 1.0.0'),
+        item: withHost('acme/vpc/aws 1.0.0'),
         name: 'vpc',
         targetSystem: 'aws',
         version: '1.0.0',
         digest: digestOf('new'),
       },
       ...{ revision: 'a'.repeat(40), lastUsedAt: null, hits: 0, pins: [], firstSeenAt: AT },
-      calls: { providers: [{ source: full('acme/widget') }] },
+      calls: { providers: [{ source: withHost('acme/widget') }] },
     })
-    expect(asked.map(({ state }) => state.digest)).toEqual([digestOf('new')])
+    expect(readRecords.map(({ state }) => state.digest)).toEqual([digestOf('new')])
     expect(CachedModule.strict().parse(row)).toEqual(row)
   })
 })
 
-describe('a list', () => {
-  it('continues where the last page ended, while packages come and go', async () => {
+describe('the list of cached items', () => {
+  it('continues after the previous page even if packages are added or removed', async () => {
     const name = (n: number): string => `acme/p${n} 1.0.0 linux_amd64`
     for (let n = 0; n < 9; n += 1) await parts.save(name(n))
     const first = await packages({ limit: 4 })
@@ -124,16 +124,16 @@ describe('a list', () => {
     expect(second.next).toBeUndefined()
   })
 
-  it('can be limited to an origin, namespace, type or search', async () => {
+  it('filters packages by origin, namespace, type or search text', async () => {
     for (const text of [A, 'acme/gadget 1.0.0 linux_amd64', 'other/widget 2.0.0 linux_amd64']) await parts.save(text)
     const found = async (query: Partial<StockQuery>) => (await packages(query)).items.map(({ item }) => item)
-    expect(await found({ type: 'widget' })).toEqual([full(A), full('other/widget 2.0.0 linux_amd64')])
+    expect(await found({ type: 'widget' })).toEqual([withHost(A), withHost('other/widget 2.0.0 linux_amd64')])
     expect(await found({ origin: 'registry.example.test', namespace: 'acme', type: 'gadget' })).toHaveLength(1)
     expect(await found({ q: 'widget 2' })).toHaveLength(1)
     expect(await found({ origin: 'other.example.test' })).toEqual([])
   })
 
-  it('leaves out items that are removed meanwhile', async () => {
+  it('omits items that are removed while the page is being built', async () => {
     await parts.save(A)
     const { records } = parts.cachedProviders
     const read = records.readArchive.bind(records)
@@ -144,22 +144,22 @@ describe('a list', () => {
     expect(await packages()).toEqual({ items: [] })
   })
 
-  it('reads the release of each version once, only for its own page', async () => {
+  it('reads each release record once, and only for the requested page', async () => {
     for (const version of ['1.0.0', '2.0.0', '3.0.0']) {
       for (const platform of ['linux_amd64', 'linux_arm64']) await parts.save(`acme/widget ${version} ${platform}`)
     }
-    const looks: string[] = []
+    const reads: string[] = []
     const { records } = parts.cachedProviders
     const read = records.readRelease.bind(records)
     records.readRelease = (id) => {
-      looks.push(id.version)
+      reads.push(id.version)
       return read(id)
     }
     expect((await packages({ limit: 4 })).items).toHaveLength(4)
-    expect(looks).toEqual(['1.0.0', '2.0.0'])
+    expect(reads).toEqual(['1.0.0', '2.0.0'])
   })
 
-  it('waits until the inventory is complete, as long as its caller does', async () => {
+  it('waits until the inventory is loaded, unless the caller aborts', async () => {
     await parts.save(A)
     const fresh = openStock({ records: parts.records })
     const early = new Stock({

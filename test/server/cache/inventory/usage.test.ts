@@ -22,7 +22,7 @@ async function openUsage(through: Journal = journal): Promise<Usage> {
   return usage
 }
 
-it('knows when an item was used last and how often, in the next process too', async () => {
+it("an item's last use and hit count survive a restart", async () => {
   const first = await openUsage()
   const start = clock.nowMs
   expect(first.of('a')).toEqual({ lastUsedAt: undefined, hits: 0 })
@@ -36,7 +36,7 @@ it('knows when an item was used last and how often, in the next process too', as
   expect(second.of('b')).toEqual({ lastUsedAt: start + 1_000, hits: 0 })
 })
 
-it('saves a use after some time', async () => {
+it('item usage is saved automatically after a delay', async () => {
   const usage = await openUsage()
   usage.touch('a')
   await expect.poll(async () => (await openUsage()).of('a').hits).toBe(1)
@@ -44,7 +44,7 @@ it('saves a use after some time', async () => {
   await expect.poll(async () => (await openUsage()).of('a').hits).toBe(2)
 })
 
-it('adds uses during loading to the loaded ones', async () => {
+it('hits that occur while the usage journal is loading are added to the saved counts', async () => {
   const before = await openUsage()
   before.touch('a')
   before.touch('b')
@@ -65,7 +65,7 @@ it('adds uses during loading to the loaded ones', async () => {
   expect([after.of('a').hits, after.of('b').hits]).toEqual([2, 0])
 })
 
-it('forgets items that are not cached any more', async () => {
+it('usage data is deleted for items that are no longer cached', async () => {
   const usage = await openUsage()
   for (const name of ['a', 'b', 'c']) usage.touch(name)
   await usage.flush()
@@ -81,7 +81,7 @@ it('forgets items that are not cached any more', async () => {
   expect((await openUsage()).of('a').hits).toBe(1)
 })
 
-it('a clock that was set back keeps the order of use, and leaves no use in the future', async () => {
+it('after the clock is set back, last-use times keep their order and none is in the future', async () => {
   const usage = await openUsage()
   const now = clock.nowMs
   usage.touch('long ago')
@@ -103,7 +103,7 @@ it('a clock that was set back keeps the order of use, and leaves no use in the f
   expect(at('after a second jump')).toBeLessThanOrEqual(clock.nowMs)
 })
 
-it('names the most used items, the most used first', async () => {
+it('top() lists the most used items in descending order of hits', async () => {
   const usage = await openUsage()
   for (const [index, name] of ['a', 'b', 'c', 'd', 'e'].entries()) usage.touch(name, [3, 9, 0, 5, 9][index])
   expect(usage.top(3).map(({ name, hits }) => [name, hits])).toEqual([
@@ -115,7 +115,7 @@ it('names the most used items, the most used first', async () => {
   expect(usage.top(0)).toEqual([])
 })
 
-it('the journal does not grow forever', async () => {
+it('the usage journal does not grow without bound', async () => {
   const usage = await openUsage()
   for (let round = 0; round < 300; round += 1) {
     for (let item = 0; item < 100; item += 1) usage.touch(`item ${item}`)
@@ -127,7 +127,7 @@ it('the journal does not grow forever', async () => {
   expect((await openUsage()).of('item 7').hits).toBe(300)
 })
 
-it('a failed write is logged once, and repeated until it succeeds', async () => {
+it('a failed write to the usage journal is logged once, and retried until it succeeds', async () => {
   let broken = true
   const flaky: Journal = {
     ...journal,
@@ -149,7 +149,7 @@ it('a failed write is logged once, and repeated until it succeeds', async () => 
   expect((await openUsage()).of('a').hits).toBe(2)
 })
 
-it('unknown lines are ignored', async () => {
+it('unknown lines in the usage journal are ignored', async () => {
   for (const line of [null, 7, { used: 'x' }, { used: [['a', 'b']] }, { other: [] }]) await journal.append(line)
   await journal.append({ used: [['a', 1, 2]] })
   expect((await openUsage()).of('a')).toEqual({ lastUsedAt: 1, hits: 2 })

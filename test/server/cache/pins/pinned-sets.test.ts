@@ -15,7 +15,7 @@ beforeEach(() => {
   clock = new StillClock()
 })
 
-it('protects the named items, and all items of a named version or provider', async () => {
+it('a pin protects one package, all platforms of a version, or all versions of an address', async () => {
   const sets = await open()
   await sets.put('one', () => ({ items: [`${AWS} 5.100.0 linux_amd64`] }))
   await sets.put('version', () => ({ items: [`${AWS} 4.0.0`] }))
@@ -29,7 +29,7 @@ it('protects the named items, and all items of a named version or provider', asy
   expect(sets.setsOf(`${VPC} 5.1.0`)).toEqual(['modules'])
 })
 
-it('an item in several sets is protected until the last one drops it', async () => {
+it('an item in several pin sets stays pinned until it is removed from the last one', async () => {
   const sets = await open()
   await sets.put('b', () => ({ items: [`${AWS} 1.0.0`, AWS] }))
   await sets.put('a', () => ({ items: [AWS, AWS] }))
@@ -42,7 +42,7 @@ it('an item in several sets is protected until the last one drops it', async () 
   expect(sets.isPinned(`${AWS} 2.0.0 linux_amd64`)).toBe(true)
 })
 
-it('names are normalized, without duplicates, and survive a restart with the time of the change', async () => {
+it('a pin set is normalized and deduplicated, and survives a restart with its update time', async () => {
   const sets = await open()
   const put = await sets.put('ci', () => ({
     items: [`Registry.Terraform.io/HashiCorp/AWS  5.1.0 linux_amd64`, `${AWS} 5.1.0 linux_amd64`],
@@ -64,14 +64,14 @@ it.each([
   [`${AWS} 1.0.0 linux_amd64 more`, 'INVALID_ADDRESS'],
   [`${VPC} 1.0.0 linux_amd64`, 'INVALID_ADDRESS'],
   [`${AWS} 1.0.0 windows`, expect.any(String)],
-])('%j is no item, and the set stays as it was', async (item, code) => {
+])('pinning the invalid name %j fails, and leaves the set unchanged', async (item, code) => {
   const sets = await open()
   await sets.put('ci', () => ({ items: [AWS] }))
   expect(await failureOf(sets.put('ci', () => ({ items: [VPC, item] })))).toMatchObject({ code })
   expect(sets.get('ci')?.items).toEqual([AWS])
 })
 
-it('a set that could not be written keeps its previous items', async () => {
+it('a pin set keeps its previous items if the write fails', async () => {
   const sets = await open()
   await sets.put('ci', () => ({ items: [AWS] }))
   records.put = async () => {
@@ -82,7 +82,7 @@ it('a set that could not be written keeps its previous items', async () => {
   expect(sets.isPinned(`${VPC} 1.0.0`)).toBe(false)
 })
 
-it('an unreadable set is logged, and the others still protect their items', async () => {
+it('an unreadable pin set is logged, and the other sets are still loaded', async () => {
   await (await open()).put('good', () => ({ items: [AWS] }))
   await records.put(['pins', 'bad'], { format: 2 })
   const { log, lines } = recordingLog()

@@ -29,34 +29,46 @@ async function openPins(): Promise<Pins> {
     defaultHost: parseHostname('registry.example.test'),
   })
 }
-const wanted = (...items: string[]) => ({ items, lockFiles: [], jobs: [] })
+const pinRequest = (...items: string[]) => ({ items, lockFiles: [], jobs: [] })
 
-test('an item without a host belongs to the default origin, as in warming', async () => {
+test('a pinned item without a host gets the default registry host', async () => {
   const pins = await openPins()
-  expect(await pins.put('ci', wanted('acme/widget 1.0.0', 'acme/net/aws', 'other.test/acme/widget'))).toMatchObject({
-    items: ['other.test/acme/widget', 'registry.example.test/acme/net/aws', 'registry.example.test/acme/widget 1.0.0'],
-    held: 1,
-    bytes: 1_000,
-  })
+  expect(await pins.put('ci', pinRequest('acme/widget 1.0.0', 'acme/net/aws', 'other.test/acme/widget'))).toMatchObject(
+    {
+      items: [
+        'other.test/acme/widget',
+        'registry.example.test/acme/net/aws',
+        'registry.example.test/acme/widget 1.0.0',
+      ],
+      held: 1,
+      bytes: 1_000,
+    },
+  )
 })
 
-test('all invalid names are reported, and no set is created', async () => {
+test('a request with invalid item names reports all of them, and creates no pin set', async () => {
   const pins = await openPins()
-  const refused = pins.put('ci', wanted('widget', 'acme/widget', 'acme/widget 1.x'))
-  await expect(refused).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
-  await expect(refused).rejects.toThrow(/body\.items\[0\]: .*"widget".*body\.items\[2\]: .*"1\.x"/)
+  const rejected = pins.put('ci', pinRequest('widget', 'acme/widget', 'acme/widget 1.x'))
+  await expect(rejected).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
+  await expect(rejected).rejects.toThrow(/body\.items\[0\]: .*"widget".*body\.items\[2\]: .*"1\.x"/)
   expect((await pins.list({ limit: 10 })).items).toEqual([])
 })
 
-test.each(['running', 'failed', 'cancelled'])('a job that is %s removes nothing from a set', async (state) => {
-  const pins = await openPins()
-  const [, set] = await Promise.all([pins.put('ci', wanted(WIDGET)), pins.put('ci', { ...wanted(), jobs: [state] })])
-  expect(set).toMatchObject({ items: [REF.repository, WIDGET], incomplete: 'job j did not finish' })
-})
+test.each(['running', 'failed', 'cancelled'])(
+  "pinning the results of a %s job keeps the set's items, and marks the set incomplete",
+  async (state) => {
+    const pins = await openPins()
+    const [, set] = await Promise.all([
+      pins.put('ci', pinRequest(WIDGET)),
+      pins.put('ci', { ...pinRequest(), jobs: [state] }),
+    ])
+    expect(set).toMatchObject({ items: [REF.repository, WIDGET], incomplete: 'job j did not finish' })
+  },
+)
 
-test('editing a set keeps its mark, and the refs of the repositories that stay', async () => {
+test('editing a pin set keeps its incomplete flag, and the git refs of the remaining repositories', async () => {
   const pins = await openPins()
-  await pins.put('ci', { ...wanted(), jobs: ['cancelled'] })
+  await pins.put('ci', { ...pinRequest(), jobs: ['cancelled'] })
   await pins.edit('ci', (items) => [...items, WIDGET])
   expect(await pins.get('ci')).toMatchObject({ refs: [REF], incomplete: expect.any(String) })
   await pins.edit('ci', () => [WIDGET])

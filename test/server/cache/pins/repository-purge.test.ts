@@ -8,15 +8,15 @@ import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 const NAME = 'git::https://github.com/acme/net'
 
-test('a pin is not confirmed while a purge that has already started removes its repository', async () => {
+test('pinning a git repository waits for a purge that is already removing it', async () => {
   const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: recordingLog().log })
   const [started, removal] = [Promise.withResolvers<void>(), Promise.withResolvers<number>()]
   const purge = (): Promise<number> => {
     started.resolve()
     return removal.promise
   }
-  const spellings = { resolve: async (address: unknown) => address }
-  const parts = { pins, spellings, source: {}, space: { find: async () => ({}) }, updates: { purge } }
+  const caseResolver = { resolve: async (address: unknown) => address }
+  const parts = { pins, spellings: caseResolver, source: {}, space: { find: async () => ({}) }, updates: { purge } }
   const purging = createRepositoryOperations(parts as never).purge(parseRepositoryName(NAME), { forget: false })
   await started.promise
 

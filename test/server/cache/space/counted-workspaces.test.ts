@@ -20,10 +20,10 @@ function openLedger(maxSize: number): SpaceLedger {
   return ledger
 }
 
-it('a folder counts with its size on disk until it is deleted', async () => {
-  await using folder = await makeTempFolder()
+it('a temporary workspace counts as reserved disk space until it is deleted', async () => {
+  await using directory = await makeTempFolder()
   const ledger = openLedger(100 * MB)
-  const workspaces = new CountedWorkspaces(new DiskWorkspaces(folder.path), ledger)
+  const workspaces = new CountedWorkspaces(new DiskWorkspaces(directory.path), ledger)
   const workspace = await workspaces.create()
   await workspace.run(() => mkdir(join(workspace.path, 'objects')))
   await writeFile(join(workspace.path, 'spool'), Buffer.alloc(3 * MB, 1))
@@ -31,14 +31,14 @@ it('a folder counts with its size on disk until it is deleted', async () => {
   await expect.poll(() => ledger.reserved).toBe(5 * MB)
   await workspace[Symbol.asyncDispose]()
   expect(ledger.reserved).toBe(0)
-  expect(await readdir(folder.path)).toEqual([])
+  expect(await readdir(directory.path)).toEqual([])
 })
 
-it('no folder is created without space, and nothing stays reserved', async () => {
-  await using folder = await makeTempFolder()
+it('a full cache creates no temporary workspace, and leaves no space reserved', async () => {
+  await using directory = await makeTempFolder()
   const ledger = openLedger(MB)
   ledger.setUsed(2 * MB, { isWhole: true })
-  const workspaces = new CountedWorkspaces(new DiskWorkspaces(folder.path), ledger)
+  const workspaces = new CountedWorkspaces(new DiskWorkspaces(directory.path), ledger)
   expect(await failureOf(workspaces.create())).toMatchObject({ code: 'STORAGE_FULL' })
-  expect([ledger.reserved, await readdir(folder.path)]).toEqual([0, []])
+  expect([ledger.reserved, await readdir(directory.path)]).toEqual([0, []])
 })

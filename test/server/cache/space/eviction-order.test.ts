@@ -11,7 +11,7 @@ const entry = fc.record({
   busy: fc.boolean(),
 })
 
-it('finds the least recently used blobs among any number of items, each once, and the pinned bytes', async () => {
+it('an eviction scan lists each least recently used blob once, and sums the pinned bytes', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(entry, { maxLength: 3_000, size: 'max' }), async (entries) => {
       const items = entries.map((_, index) => itemOf(`registry.example.test/acme/a 1.0.${index} linux_amd64`))

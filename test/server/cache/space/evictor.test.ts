@@ -15,9 +15,9 @@ const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
 const C = 'acme/c 1.0.0 linux_amd64'
 const M = 'acme/vpc/aws 1.0.0'
-const full = (text: string): string => `registry.example.test/${text}`
+const withHost = (text: string): string => `registry.example.test/${text}`
 
-let stock: ReturnType<typeof openStock>
+let cache: ReturnType<typeof openStock>
 let holds: BlobHolds
 let blobs: HoldingBlobStore
 let pins: PinnedSets
@@ -31,18 +31,18 @@ let evictor: Evictor
 let lines: Record<string, unknown>[]
 
 beforeEach(async () => {
-  stock = openStock()
-  holds = stock.holds
-  blobs = new HoldingBlobStore(stock.blobs, holds)
+  cache = openStock()
+  holds = cache.holds
+  blobs = new HoldingBlobStore(cache.blobs, holds)
   const { log, lines: logged } = recordingLog()
   lines = logged
   pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log })
-  removal = new ItemRemoval({ ...stock, pins })
+  removal = new ItemRemoval({ ...cache, pins })
   times = new Map()
   usageLoaded = true
   evicted = []
   const observer = { evicted: ({ reason, bytes }: Eviction) => void evicted.push(`${reason} ${bytes}`) }
-  const { inventory } = stock
+  const { inventory } = cache
   const orphans = new OrphanSweep({ inventory, blobs, holds, observer, log })
   evictor = new Evictor({
     ...{ inventory, pins, orphans, holds, observer, log, shutdown: never },
@@ -57,25 +57,25 @@ beforeEach(async () => {
 })
 
 async function start(): Promise<void> {
-  await stock.inventory.start(stock.itemRecords, never)
+  await cache.inventory.start(cache.itemRecords, never)
   await settle()
 }
 
-async function hold(text: string, { content = text, usedAt }: { content?: string; usedAt?: number } = {}) {
+async function addItem(text: string, { content = text, usedAt }: { content?: string; usedAt?: number } = {}) {
   await blobs.put(Buffer.from(content))
-  await stock.save(text, content)
-  if (usedAt !== undefined) times.set(full(text), usedAt)
+  await cache.save(text, content)
+  if (usedAt !== undefined) times.set(withHost(text), usedAt)
 }
 
-async function held(): Promise<string[]> {
+async function listCached(): Promise<string[]> {
   const found: string[] = []
   for (const text of [A, B, C, M]) if ((await blobs.stat(digestOf(text))) !== undefined) found.push(text)
   return found
 }
 
-const urgently = () => evictor.evict({ urgent: true })
+const evictUrgently = () => evictor.evict({ urgent: true })
 
-describe('when a download waits for space', () => {
+describe('slow clients during an urgent eviction', () => {
   let dropped: string[]
 
   beforeEach(async () => {
@@ -83,7 +83,7 @@ describe('when a download waits for space', () => {
     onTestFinished(() => void vi.useRealTimers())
     dropped = []
     await start()
-    await hold(A)
+    await addItem(A)
   })
 
   /** Starts a client, and returns a function that lets it take one second's bytes. */
@@ -96,196 +96,199 @@ describe('when a download waits for space', () => {
     return () => client?.sent(bytesPerSecond)
   }
 
-  function pass(seconds: number, ...clients: (() => void)[]): void {
+  function advanceSeconds(seconds: number, ...clients: (() => void)[]): void {
     for (let second = 0; second < seconds; second++) {
       for (const take of clients) take()
       vi.advanceTimersByTime(1_000)
     }
   }
 
-  it.each([0, 50_000])('a client that reads %d bytes a second loses its hold, one archive at a time', async (rate) => {
-    await hold(B)
-    const clients = [await read(A, rate), await read(B, rate)]
-    pass(10, ...clients)
-    await urgently()
-    pass(30, ...clients)
-    await evictor.evict({ urgent: false })
-    expect(dropped).toEqual([])
-    await urgently()
-    await settle()
-    expect(await urgently()).toMatchObject({ freed: A.length })
-    expect(dropped).toEqual([A])
-  })
+  it.each([0, 50_000])(
+    'clients that read %d bytes per second are disconnected to free space, one archive at a time',
+    async (rate) => {
+      await addItem(B)
+      const clients = [await read(A, rate), await read(B, rate)]
+      advanceSeconds(10, ...clients)
+      await evictUrgently()
+      advanceSeconds(30, ...clients)
+      await evictor.evict({ urgent: false })
+      expect(dropped).toEqual([])
+      await evictUrgently()
+      await settle()
+      expect(await evictUrgently()).toMatchObject({ freed: A.length })
+      expect(dropped).toEqual([A])
+    },
+  )
 
   it.each<[string, () => Promise<unknown>]>([
-    ['a faster client has it too', async () => pass(60, await read(A, 110_000))],
+    ['a faster client is reading it too', async () => advanceSeconds(60, await read(A, 110_000))],
     ['the mirror itself reads it', () => blobs.open(digestOf(A))],
-    ['it is pinned', () => pins.put('ci', () => ({ items: [full(A)] }))],
-    ['something else can be evicted', () => hold(B)],
-  ])('a stalled client keeps its archive if %s', async (_, prepare) => {
+    ['it is pinned', () => pins.put('ci', () => ({ items: [withHost(A)] }))],
+    ['something else can be evicted', () => addItem(B)],
+  ])('a stalled client is not disconnected to evict its archive if %s', async (_, prepare) => {
     await read(A, 0)
-    pass(60)
+    advanceSeconds(60)
     await prepare()
-    await urgently()
+    await evictUrgently()
     expect(dropped).toEqual([])
   })
 })
 
 describe('eviction', () => {
-  it('takes the least recently used item; unused ones count from when they were cached', async () => {
+  it('evicts the least recently used item, using the time of caching for items that were never used', async () => {
     await start()
-    // All came at one moment, long before the uses of A and B.
-    await hold(A, { usedAt: Date.now() })
-    await hold(B, { usedAt: Date.now() - 1_000 })
-    await hold(C)
-    expect(await urgently()).toMatchObject({ freed: C.length })
-    expect(await urgently()).toMatchObject({ freed: B.length })
-    expect(await held()).toEqual([A])
+    // All have the same `cachedAt`, long before the uses of A and B.
+    await addItem(A, { usedAt: Date.now() })
+    await addItem(B, { usedAt: Date.now() - 1_000 })
+    await addItem(C)
+    expect(await evictUrgently()).toMatchObject({ freed: C.length })
+    expect(await evictUrgently()).toMatchObject({ freed: B.length })
+    expect(await listCached()).toEqual([A])
     expect(evicted).toEqual([`unused ${C.length}`, `unused ${B.length}`])
   })
 
-  it('takes several small items at once if one does not free enough', async () => {
+  it('evicts several small items together if one does not free enough space', async () => {
     await start()
-    for (const text of [A, B, C]) await hold(text)
+    for (const text of [A, B, C]) await addItem(text)
     expect(await evictor.evict({ urgent: true, bytes: A.length + 1 })).toMatchObject({ freed: A.length + B.length })
-    expect((await held()).length).toBe(1)
+    expect((await listCached()).length).toBe(1)
   })
 
-  it('spares items that were used after it chose them', async () => {
+  it('does not evict an item that was used after it became a candidate', async () => {
     await start()
-    for (const text of [A, B, C]) await hold(text)
-    times.set(full(B), Date.now())
-    await urgently()
-    times.set(full(C), Date.now() + 1)
-    await urgently()
-    expect(await held()).toEqual([C])
+    for (const text of [A, B, C]) await addItem(text)
+    times.set(withHost(B), Date.now())
+    await evictUrgently()
+    times.set(withHost(C), Date.now() + 1)
+    await evictUrgently()
+    expect(await listCached()).toEqual([C])
   })
 
-  it('spares pinned items, and reports their size', async () => {
+  it('does not evict pinned items, and reports their size', async () => {
     await start()
-    for (const text of [A, B]) await hold(text)
-    await pins.put('ci', () => ({ items: [full('acme/a 1.0.0')] }))
-    expect(await urgently()).toMatchObject({ freed: B.length })
-    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: false, pinned: A.length })
-    expect(await held()).toEqual([A])
+    for (const text of [A, B]) await addItem(text)
+    await pins.put('ci', () => ({ items: [withHost('acme/a 1.0.0')] }))
+    expect(await evictUrgently()).toMatchObject({ freed: B.length })
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: false, pinned: A.length })
+    expect(await listCached()).toEqual([A])
   })
 
-  it('spares items that were pinned after it chose them', async () => {
+  it('does not evict an item that was pinned after it became a candidate', async () => {
     await start()
-    for (const text of [A, B]) await hold(text)
-    await urgently()
-    const [left] = await held()
-    await pins.put('late', () => ({ items: [full(left ?? '')] }))
-    expect(await urgently()).toMatchObject({ freed: 0 })
+    for (const text of [A, B]) await addItem(text)
+    await evictUrgently()
+    const [left] = await listCached()
+    await pins.put('late', () => ({ items: [withHost(left ?? '')] }))
+    expect(await evictUrgently()).toMatchObject({ freed: 0 })
   })
 
-  it('spares items that are being read, until the last reader is done', async () => {
+  it('does not evict an item while it is being read', async () => {
     await start()
-    await hold(A)
+    await addItem(A)
     const open = await blobs.open(digestOf(A))
-    expect(await urgently()).toMatchObject({ freed: 0, mayFreeMore: true })
+    expect(await evictUrgently()).toMatchObject({ freed: 0, mayFreeMore: true })
     await open?.[Symbol.asyncDispose]()
-    await expect.poll(() => urgently()).toMatchObject({ freed: A.length })
+    await expect.poll(() => evictUrgently()).toMatchObject({ freed: A.length })
   })
 
-  it('spares blobs whose record is about to be written', async () => {
+  it('does not evict a blob whose record is about to be written', async () => {
     await start()
-    await hold(A)
-    const claim = await holds.hold(digestOf(A), 'recording')
-    expect(await urgently()).toMatchObject({ freed: 0, mayFreeMore: true })
-    await claim[Symbol.asyncDispose]()
-    await expect.poll(() => urgently()).toMatchObject({ freed: A.length })
+    await addItem(A)
+    const hold = await holds.hold(digestOf(A), 'recording')
+    expect(await evictUrgently()).toMatchObject({ freed: 0, mayFreeMore: true })
+    await hold[Symbol.asyncDispose]()
+    await expect.poll(() => evictUrgently()).toMatchObject({ freed: A.length })
   })
 
-  it('deletes a shared blob once, with all its items; the last use of any of them counts, and one pin protects all', async () => {
+  it('evicts items that share a blob together, by their latest use, unless any of them is pinned', async () => {
     await start()
-    await hold(A, { content: 'same', usedAt: 1 })
-    await hold(B, { content: 'same', usedAt: 100 })
-    await hold(C, { usedAt: 50 })
-    expect(await urgently()).toMatchObject({ freed: C.length })
-    await pins.put('one', () => ({ items: [full(A)] }))
-    expect(await urgently()).toMatchObject({ freed: 0, pinned: 4 })
+    await addItem(A, { content: 'same', usedAt: 1 })
+    await addItem(B, { content: 'same', usedAt: 100 })
+    await addItem(C, { usedAt: 50 })
+    expect(await evictUrgently()).toMatchObject({ freed: C.length })
+    await pins.put('one', () => ({ items: [withHost(A)] }))
+    expect(await evictUrgently()).toMatchObject({ freed: 0, pinned: 4 })
     await pins.delete('one')
-    await expect.poll(() => urgently()).toMatchObject({ freed: 4 })
-    expect(stock.inventory.count('provider')).toBe(0)
+    await expect.poll(() => evictUrgently()).toMatchObject({ freed: 4 })
+    expect(cache.inventory.count('provider')).toBe(0)
     expect(evicted).toEqual([`unused ${C.length}`, 'unused 4'])
   })
 
-  it('deletes the archive, but not its evidence: the release stays, and stays frozen', async () => {
+  it('evicts an archive, but keeps its checksums and its frozen release', async () => {
     await start()
     const { address, version } = packageId(A)
     await blobs.put(Buffer.from('sums'))
-    await writeTo(stock.cachedProviders).saveRelease({ address, version }, releaseRecord(A, 'sums'))
-    await writeTo(stock.cachedProviders).saveFreeze(
+    await writeTo(cache.cachedProviders).saveRelease({ address, version }, releaseRecord(A, 'sums'))
+    await writeTo(cache.cachedProviders).saveFreeze(
       { address, version },
       { format: 1, generation: 1, pinnedAt: 'then' },
     )
-    await hold(A)
-    await urgently()
+    await addItem(A)
+    await evictUrgently()
     await evictor.evict({ urgent: false })
     expect(await blobs.read(digestOf('sums'))).toEqual(Buffer.from('sums'))
-    const left = await stock.cachedProviders.find({ address, version })
+    const left = await cache.cachedProviders.find({ address, version })
     expect([left.archives.size, left.release?.generation, left.frozen?.pinnedAt]).toEqual([0, 1, 'then'])
   })
 
-  it('deletes a module with its earlier states, and remembers what it was', async () => {
+  it('evicts a module with the archives of its earlier commits, but keeps its digest', async () => {
     await start()
     for (const content of [M, 'before']) await blobs.put(Buffer.from(content))
-    await stock.saveModule(M, M, ['before'])
-    expect(await urgently()).toMatchObject({ freed: M.length + 'before'.length })
+    await cache.saveModule(M, M, ['before'])
+    expect(await evictUrgently()).toMatchObject({ freed: M.length + 'before'.length })
     const { address, version } = moduleId(M)
-    expect(await stock.modules.find({ address, version })).toBeUndefined()
-    expect((await stock.modules.recall({ address, version }))?.state.tarDigest).toBe(digestOf(`tar ${M}`))
+    expect(await cache.modules.find({ address, version })).toBeUndefined()
+    expect((await cache.modules.recall({ address, version }))?.state.tarDigest).toBe(digestOf(`tar ${M}`))
   })
 
-  it('logs an item that cannot be deleted, and takes the next one', async () => {
+  it('logs an item that cannot be deleted, and evicts the next one', async () => {
     await start()
-    await hold(A, { usedAt: 1 })
-    await hold(B, { usedAt: 2 })
+    await addItem(A, { usedAt: 1 })
+    await addItem(B, { usedAt: 2 })
     const remove = removal.remove.bind(removal)
     removal.remove = async (item) => {
-      if (item.name === full(A)) throw new Error('no right to do so')
+      if (item.name === withHost(A)) throw new Error('no right to do so')
       return remove(item, 'evicted')
     }
-    expect(await urgently()).toMatchObject({ freed: B.length })
-    expect(lines).toContainEqual(expect.objectContaining({ level: 'warn', items: [full(A)] }))
+    expect(await evictUrgently()).toMatchObject({ freed: B.length })
+    expect(lines).toContainEqual(expect.objectContaining({ level: 'warn', items: [withHost(A)] }))
   })
 
-  it('takes nothing until all items and their last uses are loaded', async () => {
-    await hold(A)
-    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
+  it('evicts nothing until the inventory and the usage times are loaded', async () => {
+    await addItem(A)
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
     await start()
     usageLoaded = false
-    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
     usageLoaded = true
-    expect(await urgently()).toMatchObject({ freed: A.length })
+    expect(await evictUrgently()).toMatchObject({ freed: A.length })
   })
 })
 
-describe('orphans', () => {
-  it('are deleted first in the background, but not while a download waits', async () => {
+describe('orphaned blobs', () => {
+  it('background eviction deletes orphaned blobs first, but urgent eviction skips them', async () => {
     await start()
-    await hold(A)
+    await addItem(A)
     await blobs.put(Buffer.from('nobody names me'))
-    expect(await urgently()).toMatchObject({ freed: A.length })
-    await hold(A)
+    expect(await evictUrgently()).toMatchObject({ freed: A.length })
+    await addItem(A)
     expect(await evictor.evict({ urgent: false })).toMatchObject({ freed: 'nobody names me'.length })
-    expect(await held()).toEqual([A])
+    expect(await listCached()).toEqual([A])
     expect(evicted).toContain('orphan 15')
   })
 
-  it('are not blobs that are pending, being read, or evidence by now', async () => {
+  it('the orphan sweep keeps checksum files, and blobs that are being stored or read', async () => {
     await start()
     for (const content of ['coming', 'read', 'sums']) await blobs.put(Buffer.from(content))
-    await using _claim = await stock.holds.hold(digestOf('coming'), 'recording')
+    await using _hold = await cache.holds.hold(digestOf('coming'), 'recording')
     await using open = await blobs.open(digestOf('read'))
-    await writeTo(stock.cachedProviders).saveRelease(packageId(A), releaseRecord(A, 'sums'))
+    await writeTo(cache.cachedProviders).saveRelease(packageId(A), releaseRecord(A, 'sums'))
     expect(await evictor.evict({ urgent: false })).toMatchObject({ freed: 0 })
     for (const content of ['coming', 'read', 'sums']) expect(await blobs.stat(digestOf(content))).toBeDefined()
     expect(open?.size).toBe(4)
   })
 
-  it('are not searched for before all records are loaded', async () => {
+  it('orphaned blobs are not deleted until all records are loaded', async () => {
     await blobs.put(Buffer.from('perhaps evidence'))
     await evictor.evict({ urgent: false })
     expect(await blobs.stat(digestOf('perhaps evidence'))).toBeDefined()

@@ -8,8 +8,8 @@ import { spoolImport } from '../../../../src/server/cache/space/import-spool.ts'
 import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { DiskWorkspaces } from '../../../../src/server/store/disk/workspaces.ts'
 
-const folder = await mkdtempDisposable(join(tmpdir(), 'spool-'))
-afterAll(() => folder.remove())
+const directory = await mkdtempDisposable(join(tmpdir(), 'spool-'))
+afterAll(() => directory.remove())
 
 const { signal } = new AbortController()
 const content = Buffer.alloc(600_000, 'abcdefg')
@@ -22,10 +22,10 @@ function createParts(mayEvict: boolean, limits: { maxSize?: number; minFree?: nu
     onFailure: () => undefined,
   })
   ledger.setUsed(0, { isWhole: true })
-  return { workspaces: new DiskWorkspaces(folder.path), ledger, mayEvict }
+  return { workspaces: new DiskWorkspaces(directory.path), ledger, mayEvict }
 }
 
-test("in a fleet, the copy counts toward the replica's maxSize until it is disposed of", async () => {
+test("in a fleet, an import's temporary copy counts toward maxSize until it is disposed of", async () => {
   const parts = createParts(true, { maxSize: 1_000_000 })
   {
     await using copy = await spoolImport(Readable.from([content]), parts, signal)
@@ -36,7 +36,7 @@ test("in a fleet, the copy counts toward the replica's maxSize until it is dispo
   expect(parts.ledger.reserved).toBe(0)
 })
 
-test('a single mirror rejects a copy that would make minFree evict', async () => {
+test('a single mirror rejects an import whose temporary copy would trigger minFree eviction', async () => {
   const parts = createParts(false, { minFree: 1e9 }, 1.05e9)
   await expect(spoolImport(Readable.from([content]), parts, signal)).rejects.toThrow('must stay free')
 })

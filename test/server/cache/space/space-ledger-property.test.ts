@@ -9,12 +9,12 @@ const LIMIT = 1_000 * BLOCK
 interface Download {
   /** Blocks. */
   readonly blocks: number
-  /** Bytes come in pieces of so many blocks. */
+  /** The size of each chunk, in blocks. */
   readonly piece: number
   readonly sized: boolean
-  /** Ends badly after this part of it. */
+  /** The download fails after this fraction. */
   readonly failsAt: number | undefined
-  /** Readers need it for so many turns after it is stored. */
+  /** It is read for this many ticks after it is stored. */
   readonly readFor: number
 }
 
@@ -51,11 +51,11 @@ class World {
       return { freed: gone?.bytes ?? 0, mayFreeMore: this.stored.length > 0, pinned: 0 }
     })
     this.ledger.setUsed(0, { isWhole: true })
-    void this.#turnByItself()
+    void this.#runClock()
   }
 
-  /** Readers leave, whatever else happens, and then the ledger is told. */
-  async #turnByItself(): Promise<void> {
+  /** Keeps time moving, so that readers finish and the ledger notices. */
+  async #runClock(): Promise<void> {
     while (!this.shutdown.signal.aborted) {
       await this.pass()
       this.ledger.poke()
@@ -97,7 +97,7 @@ async function run(world: World, { blocks, piece, sized, failsAt, readFor }: Dow
   return 'stored'
 }
 
-it('with any parallel downloads in any chunks, all are stored, the limit is exceeded by one archive at most, and nothing stays reserved', async () => {
+it('concurrent downloads all get space, exceed maxSize by at most one archive, and leak no reservation', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(download, { minLength: 1, maxLength: 25 }), async (downloads) => {
       const world = new World()
@@ -108,7 +108,7 @@ it('with any parallel downloads in any chunks, all are stored, the limit is exce
       }
       expect(world.ledger.reserved).toBe(0)
       expect(world.ledger.used).toBe(world.used)
-      // A download that does not tell its size reserves up to twice what it has.
+      // A download of unknown size reserves up to twice its current size.
       const largest = Math.max(...downloads.map(({ blocks, sized }) => blocks * (sized ? 1 : 2)))
       expect(world.peak).toBeLessThanOrEqual(LIMIT + Math.max(largest * BLOCK, 256 * 1_024))
       world.shutdown.abort()

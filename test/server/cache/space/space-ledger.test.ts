@@ -43,7 +43,7 @@ class FakeDisk {
     this.ledger.setUsed(this.used, { isWhole })
   }
 
-  /** What was reserved is stored. */
+  /** Converts a reservation to stored bytes. */
   commit(reservation: SpaceReservation): void {
     const { bytes, written } = reservation
     reservation[Symbol.dispose]()
@@ -52,7 +52,7 @@ class FakeDisk {
   }
 }
 
-function watched(work: Promise<unknown>): { state: string } {
+function trackState(work: Promise<unknown>): { state: string } {
   const seen = { state: 'waits' }
   work.then(
     () => {
@@ -68,8 +68,8 @@ function watched(work: Promise<unknown>): { state: string } {
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())
 
-describe('reservations', () => {
-  it('grow in steps with the download, up to 8 MB each, and not beyond its expected size', async () => {
+describe('disk space reservations', () => {
+  it("a reservation grows in steps of up to 8 MB, but not beyond the download's expected size", async () => {
     const { ledger } = new FakeDisk({ maxSize: 1_000 * MB })
     const reservation = await ledger.reserve()
     const steps = [reservation.bytes]
@@ -90,7 +90,7 @@ describe('reservations', () => {
     expect(sized.bytes).toBe(9 * MB + 4_096)
   })
 
-  it('never wait without limits, but are counted', async () => {
+  it('without disk limits, a reservation is counted but never waits', async () => {
     const disk = new FakeDisk({}, { measured: false })
     const reservation = await disk.ledger.reserve()
     await reservation.cover(500 * MB)
@@ -98,7 +98,7 @@ describe('reservations', () => {
     expect(disk.ledger.used).toBeUndefined()
   })
 
-  it('wait for no more space than they need, however much is stored beyond the limit', async () => {
+  it('a reservation waits only for its own space to be freed, even if the cache is far over maxSize', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.store(100 * MB)
     disk.evictable = Array.from({ length: 100 }, () => MB)
@@ -111,7 +111,7 @@ describe('reservations', () => {
     expect(disk.used).toBeLessThanOrEqual(9 * MB)
   })
 
-  it('with a limit, rely on the usage that an earlier process measured; background eviction does not', async () => {
+  it('disk usage saved by the last run is enough for reservations, but not for background eviction', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
     disk.evictable = [MB, MB]
     disk.ledger.setUsed(20 * MB, { isWhole: true, isExact: false })
@@ -122,9 +122,9 @@ describe('reservations', () => {
     expect(disk.evictions).toEqual([true])
   })
 
-  it('with a limit, wait until all stored blobs are measured', async () => {
+  it('with maxSize, a reservation waits until the disk usage is measured', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
-    const reserved = watched(disk.ledger.reserve())
+    const reserved = trackState(disk.ledger.reserve())
     await settle()
     expect(reserved.state).toBe('waits')
     disk.store(0)
@@ -132,7 +132,7 @@ describe('reservations', () => {
     expect(reserved.state).toBe('granted')
   })
 
-  it('refuse an archive that is larger than the limit before its download, with a clear message', async () => {
+  it('an archive larger than maxSize is rejected before its download, with a clear message', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     const reservation = await disk.ledger.reserve()
     const error = await failureOf(reservation.expect(10 * MB + 1))
@@ -145,8 +145,8 @@ describe('reservations', () => {
   })
 })
 
-describe('a reservation that does not fit', () => {
-  it('waits for eviction, which frees no more than it needs', async () => {
+describe('reservations in a full cache', () => {
+  it('a reservation waits for eviction, which frees only as much space as is needed', async () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
     disk.store(93 * MB)
     disk.evictable = [3 * MB, 3 * MB, 3 * MB, 3 * MB]
@@ -157,7 +157,7 @@ describe('a reservation that does not fit', () => {
     expect(disk.evictions.filter((urgent) => urgent)).toHaveLength(2)
   })
 
-  it('leaves 1 % of the limit to evidence, which is never refused', async () => {
+  it('reservations leave 1% of maxSize free for checksums and signatures', async () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
     disk.store(90 * MB)
     const reservation = await disk.ledger.reserve()
@@ -169,20 +169,20 @@ describe('a reservation that does not fit', () => {
     expect(disk.used + disk.ledger.reserved).toBeLessThanOrEqual(99 * MB)
   })
 
-  it('is served before newer ones, whenever it asks', async () => {
+  it('the oldest reservation gets space first, regardless of the order of requests', async () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
-    const [old, young] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
+    const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
     disk.busy = true
     disk.store(101 * MB)
-    const asked = [watched(young.cover(3 * MB)), watched(old.cover(3 * MB)), watched(disk.ledger.reserve())]
+    const requests = [trackState(newer.cover(3 * MB)), trackState(old.cover(3 * MB)), trackState(disk.ledger.reserve())]
     await settle()
-    expect(asked.map(({ state }) => state)).toEqual(['waits', 'waits', 'waits'])
+    expect(requests.map(({ state }) => state)).toEqual(['waits', 'waits', 'waits'])
     disk.store(-4 * MB)
     await settle()
-    expect(asked.map(({ state }) => state)).toEqual(['waits', 'granted', 'waits'])
+    expect(requests.map(({ state }) => state)).toEqual(['waits', 'granted', 'waits'])
   })
 
-  it('exceeds the limit if nothing can be evicted, but only one at a time', async () => {
+  it('if nothing can be evicted, only one reservation at a time may exceed maxSize', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB + 200_000 })
     const reservations = await Promise.all(Array.from({ length: 5 }, () => disk.ledger.reserve()))
     for (const reservation of reservations) await reservation.cover(2 * MB)
@@ -190,7 +190,7 @@ describe('a reservation that does not fit', () => {
     expect(disk.ledger.reserved).toBe(10 * MB)
     await first?.expect(6 * MB)
     await first?.cover(4 * MB)
-    const waiting = watched(second?.cover(4 * MB) ?? Promise.reject())
+    const waiting = trackState(second?.cover(4 * MB) ?? Promise.reject())
     await settle()
     expect(waiting.state).toBe('waits')
     await first?.cover(6 * MB)
@@ -204,67 +204,67 @@ describe('a reservation that does not fit', () => {
     for (const other of others) other[Symbol.dispose]()
   })
 
-  it('continues although an older one waits, once it exceeds the limit', async () => {
+  it('the reservation that exceeds maxSize keeps growing while an older one waits', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
-    const [old, young] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
+    const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
     await old.cover(5 * MB)
-    await young.cover(5 * MB)
-    await young.cover(6 * MB)
-    const waiting = watched(old.cover(7 * MB))
+    await newer.cover(5 * MB)
+    await newer.cover(6 * MB)
+    const waiting = trackState(old.cover(7 * MB))
     await settle()
-    await young.cover(8 * MB)
+    await newer.cover(8 * MB)
     expect(waiting.state).toBe('waits')
-    young[Symbol.dispose]()
+    newer[Symbol.dispose]()
     await settle()
     expect(waiting.state).toBe('granted')
   })
 
-  it('continues before an older one that starts to wait later, once it exceeds the limit', async () => {
+  it('the reservation that exceeds maxSize keeps its priority when an older one joins the queue', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
-    const [old, young] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
+    const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
     await old.cover(5 * MB)
-    // Over what archives may fill.
-    await young.cover(5 * MB)
+    // This exceeds the limit for archives.
+    await newer.cover(5 * MB)
     disk.busy = true
-    const asked = [watched(young.cover(6 * MB)), watched(old.cover(7 * MB))]
+    const requests = [trackState(newer.cover(6 * MB)), trackState(old.cover(7 * MB))]
     await settle()
-    expect(asked.map(({ state }) => state)).toEqual(['granted', 'waits'])
+    expect(requests.map(({ state }) => state)).toEqual(['granted', 'waits'])
     await vi.advanceTimersByTimeAsync(10_000)
-    await young.cover(8 * MB)
-    expect(asked[1]?.state).toBe('waits')
-    young[Symbol.dispose]()
+    await newer.cover(8 * MB)
+    expect(requests[1]?.state).toBe('waits')
+    newer[Symbol.dispose]()
     await settle()
-    expect(asked[1]?.state).toBe('granted')
+    expect(requests[1]?.state).toBe('granted')
   })
 
-  it('is refused soon, with the reason, if the rest exceeds the limit and cannot be evicted', async () => {
+  it('a reservation fails quickly with an explanation if the cache is full and nothing can be evicted', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.pinned = 9 * MB
     disk.store(11 * MB)
-    const refused = failureOf(disk.ledger.reserve())
+    const rejected = failureOf(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(4_000)
-    const error = await refused
+    const error = await rejected
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
     expect(error.message).toContain('archives.maxSize is 10.5 MB, of which 11.5 MB are used')
     expect(error.message).toContain('9.44 MB are pinned')
     expect(disk.ledger.reserved).toBe(0)
   })
 
-  it('is not refused before a new blob has had time to be recorded', async () => {
+  it('a reservation waits a few seconds for a new blob to become evictable', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.store(11 * MB)
-    const waiting = watched(disk.ledger.reserve())
+    const waiting = trackState(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(2_000)
     disk.evictable = [5 * MB]
     await vi.advanceTimersByTimeAsync(1_000)
     expect(waiting.state).toBe('granted')
   })
 
-  it('is refused after a minute without progress, and not earlier', async () => {
+  it('a waiting reservation is rejected after a minute without progress, and not earlier', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.busy = true
     disk.store(11 * MB)
-    const waiting = watched(disk.ledger.reserve())
+    const waiting = trackState(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(50_000)
     disk.store(-MB / 4)
     await vi.advanceTimersByTimeAsync(59_000)
@@ -273,11 +273,11 @@ describe('a reservation that does not fit', () => {
     expect(waiting.state).toBe('STORAGE_FULL')
   })
 
-  it('is refused after 15 minutes, even if others make progress', async () => {
+  it('a waiting reservation is rejected after 15 minutes, even if space is slowly being freed', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.busy = true
     disk.store(11 * MB)
-    const waiting = watched(disk.ledger.reserve())
+    const waiting = trackState(disk.ledger.reserve())
     for (let minute = 0; minute < 14; minute++) {
       disk.store(-1)
       await vi.advanceTimersByTimeAsync(55_000)
@@ -290,12 +290,12 @@ describe('a reservation that does not fit', () => {
     expect(waiting.state).toBe('STORAGE_FULL')
   })
 
-  it('leaves the queue when its signal aborts, and the next one is served', async () => {
+  it('an aborted reservation leaves the queue, and the next one gets space', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.busy = true
     disk.store(11 * MB)
     const controller = new AbortController()
-    const [gone, next] = [watched(disk.ledger.reserve(controller.signal)), watched(disk.ledger.reserve())]
+    const [gone, next] = [trackState(disk.ledger.reserve(controller.signal)), trackState(disk.ledger.reserve())]
     await settle()
     controller.abort(new MirrorError('SHUTTING_DOWN', 'gone', {}))
     disk.store(-5 * MB)
@@ -303,9 +303,9 @@ describe('a reservation that does not fit', () => {
     expect([gone.state, next.state]).toEqual(['SHUTTING_DOWN', 'granted'])
   })
 
-  it('ends when the process stops, even before the blobs are measured', async () => {
+  it('a waiting reservation fails at shutdown, even before the disk usage is measured', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB }, { measured: false })
-    const waiting = watched(disk.ledger.reserve())
+    const waiting = trackState(disk.ledger.reserve())
     await settle()
     disk.shutdown.abort(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
     await settle()
@@ -314,8 +314,8 @@ describe('a reservation that does not fit', () => {
   })
 })
 
-describe('in the background', () => {
-  it('eviction starts at 95 % of the limit and stops at 90 %', async () => {
+describe('background eviction', () => {
+  it('eviction starts at 95% of maxSize and stops at 90%', async () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.store(95 * MB)
@@ -327,7 +327,7 @@ describe('in the background', () => {
     expect(disk.evictions.every((urgent) => !urgent)).toBe(true)
   })
 
-  it('reserved space counts like stored blobs', async () => {
+  it('reserved space counts toward the eviction threshold, like stored blobs', async () => {
     const disk = new FakeDisk({ maxSize: 100 * MB })
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.store(90 * MB)
@@ -339,7 +339,7 @@ describe('in the background', () => {
 })
 
 describe('minFree', () => {
-  it('is kept by eviction, and includes reserved space that is not written yet', async () => {
+  it('eviction maintains minFree, counting reserved space that is not written yet', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     disk.free = 103 * MB
     disk.evictable = [MB, MB, MB, MB, MB]
@@ -355,20 +355,20 @@ describe('minFree', () => {
     expect(disk.evictions.filter((urgent) => urgent)).toHaveLength(before)
   })
 
-  it('if the disk is too full from the start, nothing new is stored, and eviction frees what it can', async () => {
+  it('if free space starts below minFree, eviction frees what it can, and downloads are rejected', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     disk.store(10 * MB)
     disk.free = 50 * MB
     disk.evictable = [2 * MB, 3 * MB]
-    const refused = failureOf(disk.ledger.reserve())
+    const rejected = failureOf(disk.ledger.reserve())
     await vi.advanceTimersByTimeAsync(4_000)
-    const error = await refused
+    const error = await rejected
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
     expect(error.message).toContain('archives.minFree is 105 MB, and the disk has 57.7 MB free')
     expect(disk.used).toBe(5 * MB)
   })
 
-  it('changes by other programs are found by checking the disk', async () => {
+  it('a disk check triggers eviction when other programs have filled the disk', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     disk.store(50 * MB)
     disk.evictable = Array.from({ length: 50 }, () => MB)
@@ -378,7 +378,7 @@ describe('minFree', () => {
     expect(disk.free).toBe(110 * MB)
   })
 
-  it('an archive that can never fit on the disk is refused before its download', async () => {
+  it('an archive that can never fit on the disk is rejected before its download', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     disk.store(10 * MB)
     disk.free = 120 * MB
@@ -389,7 +389,7 @@ describe('minFree', () => {
     expect(error.message).toContain('archives.minFree keeps 105 MB free')
   })
 
-  it('if the free space is unknown, waiting requests are refused, and do not hang', async () => {
+  it('a reservation fails instead of hanging if the free disk space cannot be read', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     const broken = new SpaceLedger({
       limits: disk.ledger.limits,
@@ -404,7 +404,7 @@ describe('minFree', () => {
 })
 
 describe('space that was evicted for a request', () => {
-  it('is not granted to it if an older reservation has taken that space meanwhile', async () => {
+  it('a request keeps waiting if an older reservation takes the space that was freed for it', async () => {
     const step = MB / 4
     const disk = new FakeDisk({ maxSize: 4 * MB })
     const older = [await disk.ledger.reserve(), await disk.ledger.reserve()]
@@ -418,25 +418,28 @@ describe('space that was evicted for a request', () => {
       disk.store(-step)
       return { ...NOTHING, freed: step }
     })
-    const young = watched(disk.ledger.reserve())
+    const newer = trackState(disk.ledger.reserve())
     await settle()
     // One takes the evicted space, and the other becomes the one reservation that may exceed the limit.
-    const growing = older.map((reservation) => watched(reservation.cover(2 * step)))
+    const growing = older.map((reservation) => trackState(reservation.cover(2 * step)))
     eviction.resolve()
     await settle()
-    expect([...growing, young].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
+    expect([...growing, newer].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
   })
 })
 
 describe('spare space', () => {
-  it.each([{ maxSize: 100 * MB }, { minFree: 865 * MB }])('ends where eviction would begin: %o', async (limits) => {
-    const disk = new FakeDisk(limits)
-    expect(await disk.ledger.reserveSpare(90 * MB)).toBeDefined()
-    expect(await disk.ledger.reserveSpare(6 * MB)).toBeUndefined()
-    expect(disk.evictions).toEqual([])
-  })
+  it.each([{ maxSize: 100 * MB }, { minFree: 865 * MB }])(
+    'reserveSpare grants space only below the eviction threshold: %o',
+    async (limits) => {
+      const disk = new FakeDisk(limits)
+      expect(await disk.ledger.reserveSpare(90 * MB)).toBeDefined()
+      expect(await disk.ledger.reserveSpare(6 * MB)).toBeUndefined()
+      expect(disk.evictions).toEqual([])
+    },
+  )
 
-  it('causes no other eviction while an evicted blob is still being read', async () => {
+  it('a deleted blob that is still being read counts as free space, so nothing else is evicted', async () => {
     const disk = new FakeDisk({ minFree: 865 * MB })
     const evict = vi.fn(async () => NOTHING)
     disk.ledger.evictBy(evict, { almostFree: 150 * MB, evict: async () => 0 })

@@ -9,17 +9,17 @@ import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store
 import { DurableDirectories } from '../../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from '../../store/temp-folder.ts'
 
-let folder: Awaited<ReturnType<typeof makeTempFolder>>
+let directory: Awaited<ReturnType<typeof makeTempFolder>>
 let disk: DiskBlobStore
 const signal = new AbortController().signal
 
 beforeEach(async () => {
-  folder = await makeTempFolder()
-  disk = new DiskBlobStore(new DurableDirectories(folder.path))
+  directory = await makeTempFolder()
+  disk = new DiskBlobStore(new DurableDirectories(directory.path))
 })
-afterEach(() => folder[Symbol.asyncDispose]())
+afterEach(() => directory[Symbol.asyncDispose]())
 
-function count(blobs = disk): CountedBlobStore {
+function createStore(blobs = disk): CountedBlobStore {
   const limits = { maxSize: undefined, minFree: undefined }
   const ledger = new SpaceLedger({
     limits,
@@ -30,46 +30,45 @@ function count(blobs = disk): CountedBlobStore {
   return new CountedBlobStore(blobs, ledger)
 }
 
-/** What the disk says, asked from outside. */
-function measured(): number {
-  const text = execFileSync('find', [join(folder.path, 'blobs'), '-type', 'f', '-printf', '%b\n']).toString()
+function measureWithFind(): number {
+  const text = execFileSync('find', [join(directory.path, 'blobs'), '-type', 'f', '-printf', '%b\n']).toString()
   return text.split('\n').reduce((sum, blocks) => sum + Number(blocks) * 512, 0)
 }
 
-async function keep(store: CountedBlobStore, bytes: Buffer): Promise<string> {
+async function storeBlob(store: CountedBlobStore, bytes: Buffer): Promise<string> {
   await using incoming = await store.create()
   await incoming.append(bytes)
   return (await incoming.commit()).digest
 }
 
-it('equals the real disk usage after blobs were stored, stored again, quarantined and deleted', async () => {
+it('the tracked size equals real disk usage after blobs are stored, quarantined and deleted', async () => {
   const before = await disk.put(randomBytes(5_000))
-  const store = count()
+  const store = createStore()
   await store.stored.measure(signal)
-  expect(store.stored.sum).toEqual({ blobs: 1, size: 5_000, diskBytes: measured() })
+  expect(store.stored.sum).toEqual({ blobs: 1, size: 5_000, diskBytes: measureWithFind() })
   const bytes = [1, 4_095, 4_097, 300_000, 2_000_000].map((size) => randomBytes(size))
-  const digests = await Promise.all(bytes.map((each) => keep(store, each)))
+  const digests = await Promise.all(bytes.map((each) => storeBlob(store, each)))
   await Promise.all(bytes.map((each) => store.put(each)))
-  expect(store.stored.sum).toMatchObject({ blobs: 6, size: 5_000 + 2_308_193, diskBytes: measured() })
+  expect(store.stored.sum).toMatchObject({ blobs: 6, size: 5_000 + 2_308_193, diskBytes: measureWithFind() })
   await Promise.all([store.delete(digests[3] ?? ''), store.delete(digests[3] ?? ''), store.setAside(before.digest)])
   await store.delete('0'.repeat(64))
-  expect(store.stored.sum).toMatchObject({ blobs: 4, diskBytes: measured() })
+  expect(store.stored.sum).toMatchObject({ blobs: 4, diskBytes: measureWithFind() })
 })
 
-it('counts a blob that is stored during the measurement exactly once', async () => {
+it('a blob that is stored while disk usage is being measured is counted exactly once', async () => {
   for (let index = 0; index < 30; index++) await disk.put(randomBytes(10_000 + index))
-  const store = count()
+  const store = createStore()
   const digests: string[] = []
   const measuring = store.stored.measure(signal)
   while (!store.stored.isMeasured) {
-    digests.push(await keep(store, randomBytes(20_000)))
+    digests.push(await storeBlob(store, randomBytes(20_000)))
     if (digests.length % 3 === 0) await store.delete(digests.shift() ?? '')
   }
   await measuring
-  expect(store.stored.sum.diskBytes).toBe(measured())
+  expect(store.stored.sum.diskBytes).toBe(measureWithFind())
 })
 
-it('a failed commit changes nothing, and its reservation ends', async () => {
+it('a failed blob commit does not change the tracked disk usage', async () => {
   class Failing extends DiskBlobStore {
     override async create() {
       const incoming = await super.create()
@@ -79,39 +78,39 @@ it('a failed commit changes nothing, and its reservation ends', async () => {
       return incoming
     }
   }
-  const store = count(new Failing(new DurableDirectories(folder.path)))
+  const store = createStore(new Failing(new DurableDirectories(directory.path)))
   await store.stored.measure(signal)
-  await expect(keep(store, randomBytes(500_000))).rejects.toThrow('disk error')
+  await expect(storeBlob(store, randomBytes(500_000))).rejects.toThrow('disk error')
   expect(store.stored.sum).toEqual({ blobs: 0, size: 0, diskBytes: 0 })
 })
 
-it('changes by other programs are found at the next count of that part', async () => {
-  const store = count()
+it('a blob that another program deletes is noticed at the next recount', async () => {
+  const store = createStore()
   await store.stored.measure(signal)
-  const digest = await keep(store, randomBytes(100_000))
-  await keep(store, randomBytes(50_000))
-  await rm(join(folder.path, 'blobs', 'sha256', digest.slice(0, 2), digest))
-  for (let part = 0; part < 256; part++) await store.stored.remeasure()
-  expect(store.stored.sum).toMatchObject({ blobs: 1, size: 50_000, diskBytes: measured() })
+  const digest = await storeBlob(store, randomBytes(100_000))
+  await storeBlob(store, randomBytes(50_000))
+  await rm(join(directory.path, 'blobs', 'sha256', digest.slice(0, 2), digest))
+  for (let shard = 0; shard < 256; shard++) await store.stored.remeasure()
+  expect(store.stored.sum).toMatchObject({ blobs: 1, size: 50_000, diskBytes: measureWithFind() })
 })
 
-it('is not measured until all parts are counted, and an abort stops the count', async () => {
-  const store = count()
+it('disk usage does not count as measured after an aborted measurement', async () => {
+  const store = createStore()
   await store.stored.measure(AbortSignal.abort())
   expect(store.stored.isMeasured).toBe(false)
   await store.stored.measure(signal)
   expect(store.stored.isMeasured).toBe(true)
 })
 
-it('relies on the usage that an earlier process measured until all parts are counted again', async () => {
-  const first = count()
-  await keep(first, randomBytes(50_000))
+it('the disk usage from the last run is kept up to date until it is measured again', async () => {
+  const first = createStore()
+  await storeBlob(first, randomBytes(50_000))
   await first.stored.measure(signal)
   const before = first.stored.diskBytes ?? 0
-  const second = count()
+  const second = createStore()
   expect(second.stored.diskBytes).toBeUndefined()
   second.stored.remember(before)
-  await keep(second, randomBytes(70_000))
-  expect(second.stored.diskBytes).toBe(measured())
+  await storeBlob(second, randomBytes(70_000))
+  expect(second.stored.diskBytes).toBe(measureWithFind())
   expect(second.stored.isMeasured).toBe(false)
 })

@@ -6,7 +6,7 @@ import { withLock } from '../locked-writes.ts'
 const VPC = 'acme/vpc/aws 1.0.0'
 const { address, version } = moduleId(VPC)
 
-it('a deleted version is not cached any more, in this process and the next', async () => {
+it('a deleted module version is no longer cached, also after a restart', async () => {
   const records = new MemoryRecordStore()
   const before = openStock({ records })
   await before.saveModule(VPC)
@@ -20,7 +20,7 @@ it('a deleted version is not cached any more, in this process and the next', asy
   expect(before.inventory.count('module')).toBe(1)
 })
 
-it('a read that runs during a deletion does not bring the record back', async () => {
+it('reading a module record during its deletion does not bring it back', async () => {
   const records = new MemoryRecordStore()
   await openStock({ records }).saveModule(VPC)
   const { modules } = openStock({ records })
@@ -31,7 +31,7 @@ it('a read that runs during a deletion does not bring the record back', async ()
   expect(await modules.find({ address, version })).toBeUndefined()
 })
 
-it('simultaneous saves and deletions take effect in the order of the calls', async () => {
+it('concurrent saves and deletions of a module record take effect in call order', async () => {
   const records = new MemoryRecordStore()
   const { modules, inventory } = openStock({ records })
   const record = moduleRecord(VPC)
@@ -44,7 +44,7 @@ it('simultaneous saves and deletions take effect in the order of the calls', asy
   expect(inventory.count('module')).toBe(1)
 })
 
-it('lists the recorded modules and ignores other files', async () => {
+it('lists the recorded modules, and ignores records with invalid addresses', async () => {
   const { modules, records, saveModule } = openStock()
   await saveModule(VPC)
   await saveModule('acme/Other/gcp 1.0.0')

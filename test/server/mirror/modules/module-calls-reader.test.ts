@@ -64,8 +64,8 @@ const module = {
   'README.md': 'module acme/readme/aws',
 }
 
-describe('what a module calls', () => {
-  it('is read again if an earlier version of the program recorded it', async () => {
+describe('the dependencies of a cached module', () => {
+  it('module dependencies are read again if their record has an older format', async () => {
     const { reader, hold, records } = createReader()
     const record = await hold({
       'main.tf': 'module "a" {\n  source = "acme/#{lower("NET")}/aws"\n}\n'.replace('#', '$'),
@@ -77,7 +77,7 @@ describe('what a module calls', () => {
     ])
   })
 
-  it('is what its root and its published submodules call, with the constraints of all their folders', async () => {
+  it("a module's dependencies include those of its published submodules, with merged constraints", async () => {
     const { reader, hold } = createReader()
     expect(await reader.read(await hold(module))).toEqual({
       modules: [
@@ -93,7 +93,7 @@ describe('what a module calls', () => {
     })
   })
 
-  it('is read from the folder that its location names', async () => {
+  it("module dependencies are read from the subdirectory in the module's source", async () => {
     const { reader, hold } = createReader()
     const record = await hold(module, 'modules/b')
     expect(await reader.read(record)).toMatchObject({
@@ -102,32 +102,32 @@ describe('what a module calls', () => {
     })
   })
 
-  it('is unknown for an archive that is not cached', async () => {
+  it('module dependencies are null if the archive is not cached', async () => {
     const { reader } = createReader()
     expect(await reader.read(recordOf(assertSha256('0'.repeat(64))))).toBeNull()
   })
 
-  it('is empty without configuration files', async () => {
+  it('a module without configuration files has no dependencies', async () => {
     const { reader, hold } = createReader()
     const nothing = { modules: [], otherSources: [], providers: [] }
     expect(await reader.read(await hold({ 'README.md': '' }))).toEqual(nothing)
   })
 })
 
-describe('an archive', () => {
-  it('is read once for all callers, the next process included', async () => {
+describe('module archives', () => {
+  it('a module archive is read for dependencies only once, even across restarts', async () => {
     const parts = createReader()
     const record = await parts.hold({ 'main.tf': 'module acme/net/aws' })
-    const answers = await Promise.all([parts.reader.read(record), parts.reader.read(record)])
-    expect(answers[0]).toEqual(answers[1])
-    expect(await parts.create().read(record)).toEqual(answers[0])
+    const results = await Promise.all([parts.reader.read(record), parts.reader.read(record)])
+    expect(results[0]).toEqual(results[1])
+    expect(await parts.create().read(record)).toEqual(results[0])
     expect(parts.reads()).toBe(1)
     await parts.reader.forget(record.state.digest)
     await parts.reader.read(record)
     expect(parts.reads()).toBe(2)
   })
 
-  it('that was lost is read when it is fetched again', async () => {
+  it('the dependencies of a lost module archive are read once it is cached again', async () => {
     const parts = createReader()
     const record = await parts.hold({ 'main.tf': 'module acme/net/aws' })
     await parts.blobs.delete(record.state.digest)
@@ -136,7 +136,7 @@ describe('an archive', () => {
     expect(await parts.reader.read(record)).toMatchObject({ modules: [{ version: null }] })
   })
 
-  it('that is damaged is logged once and remembered as unreadable', async () => {
+  it('a damaged module archive is logged once, and recorded as unreadable', async () => {
     const { blobs, reader, create, lines } = createReader()
     const { digest } = await blobs.put(randomBytes(5_000))
     const record = recordOf(assertSha256(digest))
@@ -146,7 +146,7 @@ describe('an archive', () => {
     expect(lines).toMatchObject([{ reason: 'its archive is damaged' }])
   })
 
-  it('with an absurd number of configuration files is not read', async () => {
+  it("a module's dependencies are not read if its configuration exceeds the file count or size limit", async () => {
     const { reader, hold } = createReader()
     const many = Object.fromEntries(Array.from({ length: 5_001 }, (_, index) => [`f${index}.tf`, '']))
     expect(await reader.read(await hold(many))).toBeNull()
@@ -154,7 +154,7 @@ describe('an archive', () => {
     expect(await reader.read(await hold(large))).toBeNull()
   })
 
-  it('is read without files that are too large for configuration', async () => {
+  it('an oversized .tf file is skipped when module dependencies are read', async () => {
     const { reader, hold } = createReader()
     const record = await hold({
       'big.tf': `module acme/big/aws\n${' '.repeat(1_000_000)}`,
@@ -163,7 +163,7 @@ describe('an archive', () => {
     expect(await reader.read(record)).toMatchObject({ modules: [{ source: 'registry.terraform.io/acme/net/aws' }] })
   })
 
-  it('may have calls in a circle, calls that leave it, and folders with names from JavaScript', async () => {
+  it('tolerates cyclic module calls, paths outside the archive, and directories named __proto__', async () => {
     const { reader, hold } = createReader()
     const record = await hold({
       'main.tf': 'module ./modules/a\nmodule ./__proto__\nmodule ./constructor\nmodule ../../etc\nmodule ./gone',

@@ -5,8 +5,8 @@ import { createModuleParts, moduleId, outage } from '../scripted-module-upstream
 
 const net = moduleId('net')
 
-describe('a module that is slow to come', () => {
-  it('is pending for callers that cannot wait; the fetch continues and is found', async () => {
+describe('slow module fetches', () => {
+  it('a slow module fetch returns MODULE_PENDING at the deadline, and finishes in the background', async () => {
     const { modules, upstream } = createModuleParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
@@ -17,7 +17,7 @@ describe('a module that is slow to come', () => {
     expect(upstream.opened).toBe(1)
   })
 
-  it('has a location before its archive, as soon as the origin has said where the files are', async () => {
+  it("a module's download location is returned while its archive is still being fetched", async () => {
     const { modules, upstream } = createModuleParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
@@ -31,14 +31,14 @@ describe('a module that is slow to come', () => {
     expect(upstream.opened).toBe(1)
   })
 
-  it('tells callers that come back why it failed, and is fetched again later', async () => {
+  it('a failed background fetch of a module is reported to retrying clients, and repeated later', async () => {
     const { modules, upstream, clock } = createModuleParts()
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
     await failureOf(modules.get(everything, net, newCall(50)))
     gate.reject(outage())
     await modules.idle()
-    for (let turn = 0; turn < 3; turn++)
+    for (let attempt = 0; attempt < 3; attempt++)
       expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
         code: 'UPSTREAM_UNREACHABLE',
       })
@@ -48,7 +48,7 @@ describe('a module that is slow to come', () => {
     expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
 
-  it('that failed while all waited is fetched again for the next one at once', async () => {
+  it('a module fetch that failed while its client was waiting is retried by the next request', async () => {
     const { modules, upstream } = createModuleParts()
     upstream.beforeOpen = () => Promise.reject(outage())
     await failureOf(modules.get(everything, net, newCall()))
@@ -56,7 +56,7 @@ describe('a module that is slow to come', () => {
     expect(await modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
 
-  it('has a time limit, after which it is an outage', async () => {
+  it('a module download that exceeds its time limit fails with UPSTREAM_TIMEOUT', async () => {
     const { modules, upstream } = createModuleParts({ filesMs: 50 })
     upstream.beforeOpen = (signal) =>
       new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
@@ -66,7 +66,7 @@ describe('a module that is slow to come', () => {
     })
   })
 
-  it('does not delay others; eight are fetched at a time', async () => {
+  it('up to eight modules of an origin are fetched concurrently', async () => {
     const { modules, upstream } = createModuleParts()
     upstream.beforeOpen = () => new Promise((resolve) => setTimeout(resolve, 20))
     await Promise.all(
@@ -76,8 +76,8 @@ describe('a module that is slow to come', () => {
   })
 })
 
-describe('the use of a module', () => {
-  it('counts when its archive is opened, not when its location is requested', async () => {
+describe('module usage', () => {
+  it('a module gets a hit when its archive is opened, not when its location is requested', async () => {
     const { modules, used } = createModuleParts()
     const { value } = await modules.get(everything, net, newCall())
     await modules.describeArchive(everything, net, value.digest)
@@ -89,17 +89,17 @@ describe('the use of a module', () => {
 })
 
 describe('a module whose archive was lost', () => {
-  it('comes back as it was', async () => {
+  it('a lost module archive is fetched again with the same digest', async () => {
     const { modules, upstream, blobs } = createModuleParts()
     const { value } = await modules.get(everything, net, newCall())
     expect(value).toMatchObject({ subfolder: 'sub', files: 1, source: 'https://files.example.test/a.tar.gz' })
     await blobs.delete(value.digest)
-    const answer = await modules.openArchive(everything, net, value.digest, newCall())
-    await answer.value[Symbol.asyncDispose]()
-    expect([answer.value.digest, upstream.opened]).toEqual([value.digest, 2])
+    const result = await modules.openArchive(everything, net, value.digest, newCall())
+    await result.value[Symbol.asyncDispose]()
+    expect([result.value.digest, upstream.opened]).toEqual([value.digest, 2])
   })
 
-  it('is refused with both digests if its files have changed', async () => {
+  it('a lost module is rejected with both digests if its files have changed at the origin', async () => {
     const { modules, upstream, blobs } = createModuleParts()
     const { value } = await modules.get(everything, net, newCall())
     await blobs.delete(value.digest)
@@ -113,47 +113,50 @@ describe('a module whose archive was lost', () => {
   })
 })
 
-describe('a module whose location names a folder that is not in it', () => {
+describe("the subdirectory in a module's source", () => {
   it.each([
     ['nope', 'sub/main.tf'],
     ['su', 'sub/main.tf'],
     ['sub/main.tf', 'sub/main.tf'],
-    // Clients look for what is written, and decode nothing.
+    // Clients use the directory name literally, without decoding it.
     ['a%20b', 'a b/main.tf'],
     ['*/nope', 'sub/main.tf'],
-  ])('(//%s, where %s is) is refused and not kept: once the registry corrects it, it comes', async (folder, path) => {
-    const { modules, upstream, blobs } = createModuleParts()
-    Object.assign(upstream, { path, location: `https://files.example.test/a.tar.gz//${folder}` })
-    expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
-      code: 'MODULE_INVALID',
-      message: expect.stringContaining(JSON.stringify(folder.replace('*/', ''))),
-    })
-    for await (const { digest } of blobs.list()) expect.fail(`${digest} is held`)
-    Object.assign(upstream, { path: 'sub/main.tf', location: 'https://files.example.test/a.tar.gz//sub' })
-    expect(await modules.get(everything, net, newCall())).toMatchObject({
-      outcome: 'miss',
-      value: { subfolder: 'sub' },
-    })
-  })
+  ])(
+    'a module with source //%s but only the file %s is rejected until the registry corrects the source',
+    async (subdirectory, path) => {
+      const { modules, upstream, blobs } = createModuleParts()
+      Object.assign(upstream, { path, location: `https://files.example.test/a.tar.gz//${subdirectory}` })
+      expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({
+        code: 'MODULE_INVALID',
+        message: expect.stringContaining(JSON.stringify(subdirectory.replace('*/', ''))),
+      })
+      for await (const { digest } of blobs.list()) expect.fail(`${digest} is held`)
+      Object.assign(upstream, { path: 'sub/main.tf', location: 'https://files.example.test/a.tar.gz//sub' })
+      expect(await modules.get(everything, net, newCall())).toMatchObject({
+        outcome: 'miss',
+        value: { subfolder: 'sub' },
+      })
+    },
+  )
 
-  it('with the same spelling is served', async () => {
+  it('a module is served if its percent-encoded subdirectory exists under that literal name', async () => {
     const { modules, upstream } = createModuleParts()
     Object.assign(upstream, { path: 'a%20b/c/main.tf', location: 'https://files.example.test/a.tar.gz//a%20b/c' })
     expect((await modules.get(everything, net, newCall())).value).toMatchObject({ subfolder: 'a%20b/c' })
   })
 })
 
-describe('a module of a repository', () => {
+describe('modules from git repositories', () => {
   const commit = 'abcdef1234'.repeat(4)
 
-  it('from a branch is checked again when the clock was set back', async () => {
+  it("a module's branch is checked for new commits after the clock was set back", async () => {
     const { modules, upstream, clock } = createModuleParts()
     const location = 'git::https://git.example.test/net.git//sub?ref=main'
     Object.assign(upstream, { commit, current: commit, location, moving: true })
     const { value } = await modules.get(everything, net, newCall())
     const moved = '1'.repeat(40)
     Object.assign(upstream, { commit: moved, current: moved, text: '# two\n' })
-    // Still fresh: nobody is asked.
+    // Still fresh, so the repository is not queried.
     expect((await modules.get(everything, net, newCall())).value.digest).toBe(value.digest)
     clock.advance(-36_000_000)
     await modules.get(everything, net, newCall())
@@ -162,10 +165,10 @@ describe('a module of a repository', () => {
   })
 
   it.each([
-    ['a tag that names what it named', '?ref=v1', commit],
-    ['a commit by its id', `?ref=${commit}`, undefined],
-    ['a commit by the first digits of its id', `?ref=${commit.slice(0, 8)}`, undefined],
-  ])('by %s did not move', async (_, query, current) => {
+    ['an unchanged tag', '?ref=v1', commit],
+    ['a full commit ID', `?ref=${commit}`, undefined],
+    ['an abbreviated commit ID', `?ref=${commit.slice(0, 8)}`, undefined],
+  ])('a module whose ref is %s is not reported as changed', async (_, query, current) => {
     const { modules, upstream, clock, observed, lines } = createModuleParts()
     Object.assign(upstream, { commit, current, location: `git::https://git.example.test/net.git${query}` })
     await modules.get(everything, net, newCall())
@@ -175,19 +178,19 @@ describe('a module of a repository', () => {
     expect([observed, lines.map(({ msg }) => msg)]).toEqual([[], ['fetched a module']])
   })
 
-  it('from a tag that was moved is reported with both commits, once while it is fresh', async () => {
+  it("a module's moved tag is reported once with both commits, and the cached commit is still served", async () => {
     const { modules, upstream, clock, observed, lines } = createModuleParts()
     const current = '1'.repeat(40)
     Object.assign(upstream, { commit, current, location: 'git::https://git.example.test/net.git?ref=v1' })
     await modules.get(everything, net, newCall())
     clock.advance(freshness.freshForMs)
-    for (let turn = 0; turn < 3; turn++) {
+    for (let attempt = 0; attempt < 3; attempt++) {
       expect((await modules.get(everything, net, newCall())).value).toMatchObject({ revision: { commit } })
       await modules.idle()
     }
     expect(observed).toEqual(['changed'])
-    const told = lines.filter(({ level }) => level === 'error')
-    expect(told).toEqual([expect.objectContaining({ held: commit, offered: current })])
+    const errors = lines.filter(({ level }) => level === 'error')
+    expect(errors).toEqual([expect.objectContaining({ held: commit, offered: current })])
   })
 })
 
@@ -198,7 +201,7 @@ describe('a module whose archive was evicted', () => {
     await parts.blobs.delete(record?.state.digest ?? '')
   }
 
-  it('is fetched again for clients that know its location, and HEAD knows it', async () => {
+  it('an evicted module can still be described and downloaded by its digest', async () => {
     const parts = createModuleParts()
     const { modules, upstream } = parts
     const { digest } = (await modules.get(everything, net, newCall())).value
@@ -211,7 +214,7 @@ describe('a module whose archive was evicted', () => {
     expect([blob.digest, upstream.opened]).toEqual([digest, 2])
   })
 
-  it('must come back unchanged', async () => {
+  it('an evicted module is rejected if its files have changed, until its digest is forgotten', async () => {
     const parts = createModuleParts()
     await parts.modules.get(everything, net, newCall())
     await evict(parts)
@@ -222,7 +225,7 @@ describe('a module whose archive was evicted', () => {
     expect(await parts.modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
 
-  it('may not come back with other files under another spelling', async () => {
+  it('a changed module cannot be fetched by using different letter case in its address', async () => {
     const parts = createModuleParts()
     await parts.modules.get(everything, net, newCall())
     const get = (name: string) => parts.modules.get(everything, moduleId(name), newCall())
@@ -234,7 +237,7 @@ describe('a module whose archive was evicted', () => {
     expect(await get('neT')).toMatchObject({ outcome: 'miss' })
   })
 
-  it('is not listed as cached', async () => {
+  it('an evicted module is not listed as cached', async () => {
     const parts = createModuleParts()
     await parts.modules.get(everything, net, newCall())
     await evict(parts)
@@ -243,7 +246,7 @@ describe('a module whose archive was evicted', () => {
   })
 })
 
-it('a module that was just located counts as used, and can be evicted all the same', async () => {
+it('a module that was just fetched counts as used, but is not protected from eviction', async () => {
   const { modules, holds, used } = createModuleParts()
   const { digest } = (await modules.get(everything, net, newCall())).value
   expect(used).toEqual(['registry.example.test/acme/net/aws 1.0.0 0'])

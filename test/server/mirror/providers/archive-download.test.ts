@@ -10,7 +10,7 @@ const bytes = Buffer.from('the same program at two registries')
 const digest = sha256(bytes)
 const key = await createOriginKey()
 
-/** The widget unsigned, the gadget signed, both of these bytes; every zip is unsafe. */
+/** Publishes the same bytes as an unsigned widget and a signed gadget. The safety check rejects every zip. */
 async function publishBoth(): Promise<{ parts: TestParts; asked: string[]; unsigned: ScriptedUpstream }> {
   const [unsigned, signed, asked] = [new ScriptedUpstream(), new ScriptedUpstream(), [] as string[]]
   await unsigned.publish('1.0.0', { bytes: () => bytes })
@@ -37,7 +37,7 @@ it('an unsigned archive that cannot be read from disk is a storage error, not an
 })
 
 describe('an unsafe archive', () => {
-  it('without a signature is refused with the reason, and neither stored nor frozen', async () => {
+  it('an unsigned archive that is unsafe to unpack is rejected, and neither stored nor frozen', async () => {
     const { parts } = await publishBoth()
     const error = await failureOf(open(parts, widget))
     expect(error).toMatchObject({
@@ -49,13 +49,13 @@ describe('an unsafe archive', () => {
     expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
-  it('with a signature is not inspected', async () => {
+  it('a signed archive is not checked for unsafe entries', async () => {
     const { parts, asked } = await publishBoth()
     expect(await open(parts, gadget)).toBe(bytes.length)
     expect(asked).toEqual([])
   })
 
-  it('stays stored if a signed package with the same bytes arrived meanwhile', async () => {
+  it('rejecting an unsafe archive keeps its blob if a signed package has the same bytes', async () => {
     const { parts, unsigned } = await publishBoth()
     unsigned.beforeArchive = async () => {
       await open(parts, gadget)
@@ -66,7 +66,7 @@ describe('an unsafe archive', () => {
     expect(archives.get(formatPlatform(platform))).toBeUndefined()
   })
 
-  it('that cannot be inspected is refused', async () => {
+  it('an unsigned archive is rejected if it cannot be checked for unsafe entries', async () => {
     const blobs = new MemoryBlobStore()
     blobs.localFile = async () => undefined
     const parts = createParts({ blobs })

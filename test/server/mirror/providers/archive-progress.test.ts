@@ -6,18 +6,18 @@ import type { BlobReader, IncomingBlob } from '../../../../src/server/store/blob
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { failureOf, settle } from '../parts-fixture.ts'
 
-const HELD_BACK = 65_536
+const WITHHELD_BYTES = 65_536
 const MB = 1_000_000
 const bytes = randomBytes(MB)
 const digest = 'd'.repeat(64)
 const archiveUrl = 'https://files.example.test/widget.zip?signature=secret'
 
-let tail: ArchiveProgress
+let progress: ArchiveProgress
 let incoming: IncomingBlob
 let openReaders: number
 
 beforeEach(async () => {
-  tail = new ArchiveProgress()
+  progress = new ArchiveProgress()
   incoming = await new MemoryBlobStore().create()
   openReaders = 0
 })
@@ -32,7 +32,7 @@ function begin(size: number | undefined): void {
     },
     follow: () => counting(incoming.follow()),
   }
-  tail.begin({ incoming: counted, name: 'widget', archiveUrl, digest, size })
+  progress.begin({ incoming: counted, name: 'widget', archiveUrl, digest, size })
 }
 
 function counting(reader: BlobReader): BlobReader {
@@ -50,11 +50,11 @@ function counting(reader: BlobReader): BlobReader {
 
 async function append(part: Buffer): Promise<void> {
   await incoming.append(part)
-  tail.grow()
+  progress.grow()
 }
 
 async function follow(options = { sized: false }): Promise<ArrivingArchive> {
-  const archive = await tail.follow(options)
+  const archive = await progress.follow(options)
   if (archive === undefined) throw new Error('nothing to follow')
   return archive
 }
@@ -74,42 +74,42 @@ async function readAll(archive: ArrivingArchive): Promise<Buffer> {
   }
 }
 
-/** What `work` has come to when everything that can run has run. */
+/** Whether `work` has settled once all queued work has run. */
 async function stateOf(work: Promise<unknown>): Promise<'waits' | 'settled'> {
   let state: 'waits' | 'settled' = 'waits'
-  const note = (): void => {
+  const onSettled = (): void => {
     state = 'settled'
   }
-  work.then(note, note)
+  work.then(onSettled, onSettled)
   await settle()
   return state
 }
 
-describe('a reader of a download', () => {
-  it('gets all bytes but the last 64 KB, and those only after the release', async () => {
+describe('readers of a running download', () => {
+  it('a reader gets the last 64 KB of a download only after the archive is verified', async () => {
     begin(MB)
     const following = follow()
-    await append(bytes.subarray(0, HELD_BACK))
+    await append(bytes.subarray(0, WITHHELD_BYTES))
     expect(await stateOf(following)).toBe('waits')
-    await append(bytes.subarray(HELD_BACK))
+    await append(bytes.subarray(WITHHELD_BYTES))
     const archive = await following
-    const most = Buffer.concat([await readOnce(archive), await readOnce(archive, HELD_BACK)])
-    expect(most.equals(bytes.subarray(0, MB - HELD_BACK))).toBe(true)
+    const most = Buffer.concat([await readOnce(archive), await readOnce(archive, WITHHELD_BYTES)])
+    expect(most.equals(bytes.subarray(0, MB - WITHHELD_BYTES))).toBe(true)
     const rest = readOnce(archive, most.length)
     expect(await stateOf(rest)).toBe('waits')
-    tail.release(digest)
-    expect((await rest).equals(bytes.subarray(MB - HELD_BACK))).toBe(true)
+    progress.release(digest)
+    expect((await rest).equals(bytes.subarray(MB - WITHHELD_BYTES))).toBe(true)
     expect(await readOnce(archive, MB)).toHaveLength(0)
   })
 
-  it('may come late or be slow, and gets everything from the first byte; the last reader closes the file', async () => {
+  it('late and slow readers get the whole download, and the last reader closes the file', async () => {
     begin(MB)
     await append(bytes.subarray(0, 300_000))
     const early = await follow()
     const reading = readAll(early)
     await append(bytes.subarray(300_000))
     const [late, slow] = [await follow(), await follow()]
-    tail.release(digest)
+    progress.release(digest)
     await incoming.commit()
     for (const read of [await reading, await readAll(late), await readAll(slow)]) expect(read.equals(bytes)).toBe(true)
     for (const archive of [early, late]) await archive[Symbol.asyncDispose]()
@@ -118,47 +118,47 @@ describe('a reader of a download', () => {
     expect(openReaders).toBe(0)
   })
 
-  it('gets small amounts of new bytes after a moment', async () => {
+  it('a waiting reader is woken even if only one more byte is downloaded', async () => {
     begin(MB)
     await append(bytes.subarray(0, 100_000))
     const archive = await follow()
-    const next = readOnce(archive, 100_000 - HELD_BACK)
+    const next = readOnce(archive, 100_000 - WITHHELD_BYTES)
     await append(bytes.subarray(100_000, 100_001))
     expect(await next).toHaveLength(1)
   })
 
-  it('can leave while it waits, without ending the others', async () => {
+  it('a waiting reader can close without affecting other readers of the download', async () => {
     begin(MB)
     await append(bytes.subarray(0, 300_000))
-    const [leaving, staying] = [await follow(), await follow()]
-    const waits = failureOf(readOnce(leaving, 300_000))
-    const stays = readOnce(staying, 300_000 - HELD_BACK)
-    await leaving[Symbol.asyncDispose]()
-    await leaving[Symbol.asyncDispose]()
+    const [closing, staying] = [await follow(), await follow()]
+    const waits = failureOf(readOnce(closing, 300_000))
+    const stays = readOnce(staying, 300_000 - WITHHELD_BYTES)
+    await closing[Symbol.asyncDispose]()
+    await closing[Symbol.asyncDispose]()
     expect(await waits).toMatchObject({ code: 'STORAGE_FAILED' })
     await append(bytes.subarray(300_000))
-    expect((await stays).equals(bytes.subarray(300_000 - HELD_BACK, 300_000))).toBe(true)
+    expect((await stays).equals(bytes.subarray(300_000 - WITHHELD_BYTES, 300_000))).toBe(true)
     await staying[Symbol.asyncDispose]()
-    tail.fail(new Error('over'))
+    progress.fail(new Error('over'))
     expect(openReaders).toBe(0)
   })
 
-  it('that needs a length gets no archive without one', async () => {
+  it('a download of unknown length is not streamed to a reader that needs the length', async () => {
     begin(undefined)
     await append(bytes)
     expect((await follow()).size).toBeUndefined()
-    const sized = tail.follow({ sized: true })
+    const sized = progress.follow({ sized: true })
     expect(await stateOf(sized)).toBe('waits')
-    tail.release(digest)
+    progress.release(digest)
     expect(await sized).toBeUndefined()
   })
 })
 
-describe('bytes that turn out to be invalid', () => {
+describe('failed downloads', () => {
   it.each<[string, (error: Error) => void]>([
-    ['an attempt that came to nothing', (error) => tail.abandon(error)],
-    ['a download that failed', (error) => tail.fail(error)],
-  ])('tears off everybody who has read of %s, and closes the file, however slow they are', async (_, end) => {
+    ['an abandoned download attempt', (error) => progress.abandon(error)],
+    ['a failed download', (error) => progress.fail(error)],
+  ])('%s fails all its readers, and closes the file immediately', async (_, end) => {
     begin(MB)
     await append(bytes)
     const archive = await follow()
@@ -172,7 +172,7 @@ describe('bytes that turn out to be invalid', () => {
     await archive[Symbol.asyncDispose]()
   })
 
-  it('are not mixed with those of the next attempt', async () => {
+  it('a restarted download fails its earlier readers instead of mixing bytes from two attempts', async () => {
     begin(MB)
     await append(Buffer.alloc(MB))
     const torn = await follow()
@@ -188,7 +188,7 @@ describe('bytes that turn out to be invalid', () => {
       message: expect.stringContaining('the origin restarted the download'),
     })
     expect(error.message).not.toContain('secret')
-    tail.release(digest)
+    progress.release(digest)
     expect((await readAll(await waiting)).equals(bytes)).toBe(true)
   })
 
@@ -196,21 +196,21 @@ describe('bytes that turn out to be invalid', () => {
     ['another digest was verified', MB, 'e'.repeat(64)],
     ['fewer bytes came than were announced', MB + 1, digest],
     ['more bytes came than were announced', MB - 1, digest],
-  ])('if %s: the rest is never let go', async (_, size, verified) => {
+  ])('the end of a streamed archive is never served if %s', async (_, size, verified) => {
     begin(size)
     await append(bytes)
     const archive = await follow()
     const most = await readOnce(archive)
-    expect(most.length).toBe(Math.min(MB, size) - HELD_BACK)
-    tail.release(verified)
+    expect(most.length).toBe(Math.min(MB, size) - WITHHELD_BYTES)
+    progress.release(verified)
     expect(await failureOf(readOnce(archive, most.length))).toMatchObject({ code: 'UPSTREAM_INVALID' })
-    expect(await tail.follow({ sized: false })).toBeUndefined()
+    expect(await progress.follow({ sized: false })).toBeUndefined()
   })
 })
 
-it('a reader that waits for the first bytes gets none if the download ends without any', async () => {
-  const waiting = tail.follow({ sized: false })
+it('follow() returns no reader if the download fails before its first byte', async () => {
+  const waiting = progress.follow({ sized: false })
   expect(await stateOf(waiting)).toBe('waits')
-  tail.fail(new Error('down'))
+  progress.fail(new Error('down'))
   expect(await waiting).toBeUndefined()
 })

@@ -17,7 +17,7 @@ function obtain({ archives }: TestParts, leaving: AbortSignal) {
   return archives.get(linux, { call: { ...newCall(), leaving } })
 }
 
-/** Never answers, and notes the reason for which it is given up. */
+/** Never responds, and records the abort reason. */
 function hanging() {
   const reasons: unknown[] = []
   const wait = (signal: AbortSignal): Promise<never> =>
@@ -31,7 +31,7 @@ function hanging() {
 }
 
 describe('an archive that a job fetches', () => {
-  it('is cached afterwards, and found without a request the next time', async () => {
+  it('an archive that a job fetched is cached, and needs no origin request the next time', async () => {
     const parts = await published()
     const { signal } = new AbortController()
     const { value, outcome } = await obtain(parts, signal)
@@ -42,7 +42,7 @@ describe('an archive that a job fetches', () => {
     expect(asked.length).toBe(before)
   })
 
-  it('reports its progress', async () => {
+  it('an archive download reports its progress to the job', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     const reports: unknown[] = []
@@ -62,17 +62,17 @@ describe('an archive that a job fetches', () => {
 
 /** Ten bytes, and the rest when the gate opens. */
 function slowly(bytes: Buffer, gate: Promise<void>) {
-  const pieces = async function* () {
+  const chunks = async function* () {
     yield { kind: 'bytes', bytes: bytes.subarray(0, 10) } as const
     await gate
     yield { kind: 'bytes', bytes: bytes.subarray(10) } as const
   }
-  return pieces() as unknown as Iterable<never>
+  return chunks() as unknown as Iterable<never>
 }
 
-describe('a job that leaves', () => {
+describe('a canceled job', () => {
   for (const step of ['beforeVersions', 'beforeRelease', 'beforeArchive'] as const) {
-    it(`aborts what only it was waiting for: ${step.slice('before'.length)}`, async () => {
+    it(`canceling a job aborts an origin request that no one else needs: ${step.slice('before'.length)}`, async () => {
       const blobs = new MemoryBlobStore()
       const parts = await published({ blobs })
       const { reasons, wait } = hanging()
@@ -87,13 +87,13 @@ describe('a job that leaves', () => {
       await parts.archives.idle()
       expect(reasons).toEqual([reason])
 
-      // The next one begins anew, and nothing of what happened is held against the origin.
+      // The next request starts over, and the cancellation does not count as an origin failure.
       parts.upstream[step] = () => undefined
       expect(await obtain(parts, new AbortController().signal)).toMatchObject({ outcome: 'miss' })
     })
   }
 
-  it('does not end a download that a client waits for too', async () => {
+  it('canceling a job does not abort a download that a client has joined', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeArchive = () => gate.promise
@@ -110,7 +110,7 @@ describe('a job that leaves', () => {
     expect(parts.upstream.count('archive')).toBe(1)
   })
 
-  it('does not end a download that a client started', async () => {
+  it('canceling a job does not abort a download that a client started', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeArchive = () => gate.promise

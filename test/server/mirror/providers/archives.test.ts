@@ -52,10 +52,10 @@ async function published(options: Parameters<typeof createParts>[0] = {}): Promi
 }
 
 describe('an archive that is not cached', () => {
-  it('is downloaded once for all callers, verified, frozen and recorded; after that the origin is not needed', async () => {
+  it('an archive is downloaded once for concurrent callers, recorded, and then served without the origin', async () => {
     const parts = await published()
-    const answers = await Promise.all([open(parts), open(parts), open(parts)])
-    expect(answers).toEqual([
+    const results = await Promise.all([open(parts), open(parts), open(parts)])
+    expect(results).toEqual([
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'miss' },
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'coalesced' },
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'coalesced' },
@@ -74,7 +74,7 @@ describe('an archive that is not cached', () => {
     expect(await open(next)).toEqual({ text: '1.0.0 linux_amd64 generation 1', outcome: 'hit' })
   })
 
-  it('leaves the secret part of its link out of its record', async () => {
+  it("an archive's record omits the secret query string of its download URL", async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { link: '?signature=secret' })
     await open(parts)
@@ -82,7 +82,7 @@ describe('an archive that is not cached', () => {
     expect(JSON.stringify(await recordOf(parts))).not.toContain('secret')
   })
 
-  it('starts again from the first byte if the origin cannot resume', async () => {
+  it('an archive download restarts from the first byte if the origin cannot resume it', async () => {
     const parts = await published()
     parts.upstream.pieces = function* (bytes) {
       yield { kind: 'bytes', bytes: bytes.subarray(0, 7) }
@@ -92,7 +92,7 @@ describe('an archive that is not cached', () => {
     expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
   })
 
-  it('is requested again by the next caller after an outage', async () => {
+  it('an archive download that failed in an outage is retried by the next request', async () => {
     const parts = await published()
     parts.upstream.beforeArchive = () => {
       throw outage()
@@ -103,15 +103,15 @@ describe('an archive that is not cached', () => {
     expect((await open(parts)).outcome).toBe('miss')
   })
 
-  it('sealed, is not cached', async () => {
+  it('a sealed mirror returns NOT_CACHED for an uncached archive', async () => {
     const sealed = createParts({ upstreamFor: () => undefined })
     expect(await failureOf(open(sealed))).toMatchObject({ code: 'NOT_CACHED' })
     expect(await failureOf(describeArchive(sealed))).toMatchObject({ code: 'NOT_CACHED' })
   })
 })
 
-describe('equal bytes', () => {
-  it('of another origin are not downloaded again, and are recorded for both', async () => {
+describe('archive deduplication', () => {
+  it('an archive with the same bytes at a second origin is recorded without another download', async () => {
     const other = new ScriptedUpstream()
     const upstream = new ScriptedUpstream()
     const parts = createParts({ upstreamFor: (host) => (host === gadget.hostname ? other : upstream) })
@@ -126,7 +126,7 @@ describe('equal bytes', () => {
     expect((await parts.cachedProviders.find({ address: gadget, version: v1 })).frozen).toBeDefined()
   })
 
-  it('are recognized by digest, not by name', async () => {
+  it('archives with the same file name but different digests are not deduplicated', async () => {
     const other = new ScriptedUpstream()
     const upstream = new ScriptedUpstream()
     const parts = createParts({ upstreamFor: (host) => (host === gadget.hostname ? other : upstream) })
@@ -137,8 +137,8 @@ describe('equal bytes', () => {
   })
 })
 
-describe('bytes that are not the published ones', () => {
-  it('are refused, and requested once more with a new document', async () => {
+describe('checksum mismatches', () => {
+  it('an archive with a wrong checksum is downloaded once more, with refreshed metadata', async () => {
     const parts = await published()
     let wrong = 1
     parts.upstream.pieces = function* (bytes) {
@@ -153,7 +153,7 @@ describe('bytes that are not the published ones', () => {
     ])
   })
 
-  it('are refused after the second attempt, with both digests; nothing is stored or frozen', async () => {
+  it('an archive that fails its checksum twice is rejected with both digests, and not stored', async () => {
     const parts = await published()
     parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     const error = await failureOf(open(parts))
@@ -168,20 +168,20 @@ describe('bytes that are not the published ones', () => {
     expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
-  it('are not downloaded again for five minutes, unless the release changes or the refusal is forgotten', async () => {
+  it('a rejected archive is retried only after five minutes, a changed release, or an explicit reset', async () => {
     const parts = await published()
     parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
-    const refused = async (): Promise<void> =>
+    const expectRejected = async (): Promise<void> =>
       expect(await failureOf(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
-    await refused()
-    const asked = [...parts.upstream.asked]
-    for (let repeat = 0; repeat < 3; repeat++) await refused()
-    expect(parts.upstream.asked).toEqual(asked)
+    await expectRejected()
+    const requested = [...parts.upstream.asked]
+    for (let repeat = 0; repeat < 3; repeat++) await expectRejected()
+    expect(parts.upstream.asked).toEqual(requested)
     parts.archives.forgetRefusals(widgetV1)
-    await refused()
+    await expectRejected()
     expect(parts.upstream.count('archive')).toBe(4)
     parts.clock.advance(5 * 60_000)
-    await refused()
+    await expectRejected()
     expect(parts.upstream.count('archive')).toBe(6)
     parts.upstream.pieces = (bytes) => [{ kind: 'bytes', bytes }]
     await parts.upstream.publish('1.0.0', { generation: 2 })
@@ -190,14 +190,14 @@ describe('bytes that are not the published ones', () => {
   })
 })
 
-describe('a link that has expired', () => {
+describe('expired download URLs', () => {
   function expireLinks({ upstream }: TestParts, valid: () => string): void {
     upstream.beforeArchive = (url) => {
       if (url.search !== valid()) throw statusError(url.href, 403)
     }
   }
 
-  it('is replaced by the link in a new document', async () => {
+  it('an expired download URL is replaced by fetching the metadata again', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { link: '?signature=1' })
     expireLinks(parts, () => '?signature=2')
@@ -210,7 +210,7 @@ describe('a link that has expired', () => {
     ])
   })
 
-  it('is replaced in a frozen and complete release too', async () => {
+  it('an expired download URL is also replaced for a frozen, complete release', async () => {
     const parts = createParts()
     let link = '?signature=1'
     expireLinks(parts, () => link)
@@ -222,7 +222,7 @@ describe('a link that has expired', () => {
     expect((await open(parts, darwin)).text).toBe('1.0.0 darwin_arm64 generation 1')
   })
 
-  it('that stays dead is reported with the status of the origin', async () => {
+  it("a download URL that keeps failing is reported with the origin's HTTP status", async () => {
     const parts = await published()
     expireLinks(parts, () => '?never')
     expect(await failureOf(open(parts))).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 403 } })
@@ -231,7 +231,7 @@ describe('a link that has expired', () => {
 })
 
 describe('a release that changes during the download', () => {
-  it('once is served with its new bytes', async () => {
+  it('a release that is republished during its first download is served with the new bytes', async () => {
     const parts = await published()
     let changes = 1
     parts.upstream.beforeArchive = async () => {
@@ -239,7 +239,7 @@ describe('a release that changes during the download', () => {
       await parts.upstream.publish('1.0.0', { generation: 2 })
       await parts.releases.refresh(widgetV1, newCall())
     }
-    // The first answer still has the old bytes.
+    // The first response still has the old bytes.
     const old = Buffer.from('1.0.0 linux_amd64 generation 1')
     let first = true
     parts.upstream.pieces = function* (bytes) {
@@ -253,7 +253,7 @@ describe('a release that changes during the download', () => {
     })
   })
 
-  it('again and again is refused with a clear message, and nothing is frozen', async () => {
+  it('a release that keeps changing during downloads is rejected with a clear message, and not frozen', async () => {
     const parts = await published()
     let generation = 1
     parts.upstream.pieces = () => {
@@ -271,7 +271,7 @@ describe('a release that changes during the download', () => {
   })
 })
 
-/** Fails to write records whose last names are told. */
+/** Fails to write records whose key includes `crashAt`. */
 class CrashingRecordStore extends MemoryRecordStore {
   crashAt: string | undefined
   readonly written: string[] = []
@@ -284,7 +284,7 @@ class CrashingRecordStore extends MemoryRecordStore {
 }
 
 describe('a crash', () => {
-  it('between freezing and recording leaves a frozen version, and an archive that is not downloaded again', async () => {
+  it('a crash just before an archive is recorded leaves its version frozen, and needs no second download', async () => {
     const records = new CrashingRecordStore()
     const parts = await published({ records })
     records.crashAt = 'archives'
@@ -298,7 +298,7 @@ describe('a crash', () => {
     expect(parts.upstream.count('archive')).toBe(1)
   })
 
-  it('before freezing leaves nothing that is served', async () => {
+  it('a crash before a version is frozen leaves no archive record', async () => {
     const records = new CrashingRecordStore()
     const parts = await published({ records })
     records.crashAt = 'pin'
@@ -306,7 +306,7 @@ describe('a crash', () => {
     expect(await recordOf(createParts({ ...parts, records }))).toBeUndefined()
   })
 
-  it('the records are written in this order: release, freeze, archive; a second archive does not freeze again', async () => {
+  it('the release, freeze and archive records are written in that order, and a version is frozen only once', async () => {
     const records = new CrashingRecordStore()
     const parts = await published({ records })
     await open(parts)
@@ -320,7 +320,7 @@ describe('a crash', () => {
   })
 })
 
-/** Counts what is open, and fails where told. */
+/** Counts unfinished blobs, and can simulate a full disk. */
 class WatchedBlobStore extends MemoryBlobStore {
   full = false
   fullAtAppend = false
@@ -355,8 +355,8 @@ class WatchedBlobStore extends MemoryBlobStore {
   }
 }
 
-describe('files and answers are closed', () => {
-  it('when the disk is full before the first byte, or in the middle, and when the bytes are wrong', async () => {
+describe('resource cleanup', () => {
+  it('a download closes its file and its origin response after a full disk or a wrong checksum', async () => {
     const blobs = new WatchedBlobStore()
     const parts = await published({ blobs })
     await parts.releases.get(widgetV1, newCall())
@@ -376,7 +376,7 @@ describe('files and answers are closed', () => {
 })
 
 describe('an archive that is cached', () => {
-  it('is served while the origin is down, and after the origin has replaced it', async () => {
+  it('a cached archive is served even if the origin has replaced it and is down', async () => {
     const parts = await published()
     await open(parts)
     await parts.upstream.publish('1.0.0', { generation: 2 })
@@ -387,7 +387,7 @@ describe('an archive that is cached', () => {
     expect(await open(parts)).toEqual({ text: '1.0.0 linux_amd64 generation 1', outcome: 'hit' })
   })
 
-  it('is fetched again if its file was lost', async () => {
+  it('a cached archive is fetched again if its file was lost', async () => {
     const parts = await published()
     await open(parts)
     await parts.blobs.setAside(parts.upstream.digest('1.0.0', 'linux_amd64'))
@@ -395,7 +395,7 @@ describe('an archive that is cached', () => {
     expect(parts.upstream.count('archive')).toBe(2)
   })
 
-  it('is refused if its file was lost and the origin now has other bytes', async () => {
+  it('a lost archive is rejected if the origin now serves different bytes', async () => {
     const parts = await published()
     await open(parts)
     await parts.blobs.setAside(parts.upstream.digest('1.0.0', 'linux_amd64'))
@@ -405,8 +405,8 @@ describe('an archive that is cached', () => {
   })
 })
 
-describe('describing', () => {
-  it('a missing archive starts its download and does not wait for it', async () => {
+describe('ArchiveCache.describe', () => {
+  it('describing an uncached archive starts its download in the background', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeArchive = () => gate.promise
@@ -420,22 +420,22 @@ describe('describing', () => {
     expect(parts.upstream.count('archive')).toBe(1)
   })
 
-  it('a cached archive opens no file and sends no request', async () => {
+  it('describing a cached archive returns its digest and size without an origin request', async () => {
     const parts = await published()
     await open(parts)
-    const asked = parts.upstream.asked.length
+    const requested = parts.upstream.asked.length
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     expect(await describeArchive(parts)).toMatchObject({ value: { digest, size: 30 }, outcome: 'hit' })
-    expect(parts.upstream.asked.length).toBe(asked)
+    expect(parts.upstream.asked.length).toBe(requested)
   })
 
-  it('an unpublished platform is reported as not found', async () => {
+  it('describing the archive of an unpublished platform fails with PLATFORM_NOT_FOUND', async () => {
     const parts = await published()
     const plan9 = { ...linux, platform: parsePlatform('plan9_amd64') }
     expect(await failureOf(describeArchive(parts, plan9))).toMatchObject({ code: 'PLATFORM_NOT_FOUND' })
   })
 
-  it('a download without a caller may fail without harm', async () => {
+  it('a failed background download causes no unhandled rejection', async () => {
     const parts = await published()
     parts.upstream.beforeArchive = () => {
       throw outage()
@@ -446,8 +446,8 @@ describe('describing', () => {
   })
 })
 
-describe('an archive that is evicted at the wrong moment', () => {
-  /** Blobs that go as often as is wished just before they are opened. */
+describe('eviction right after a download', () => {
+  /** Deletes a blob just before it is opened, `vanish` times. */
   class VanishingBlobs extends MemoryBlobStore {
     vanish = 0
 
@@ -460,26 +460,26 @@ describe('an archive that is evicted at the wrong moment', () => {
     }
   }
 
-  it('is fetched again, a few times at most, and no request fails', async () => {
+  it('an archive that is evicted before it is opened is fetched again, a limited number of times', async () => {
     const blobs = new VanishingBlobs()
     const parts = await published({ blobs })
     blobs.vanish = 2
     const { value } = await parts.archives.open(linux, newCall())
     await value[Symbol.asyncDispose]()
-    expect(parts.upstream.asked.filter((asked) => asked.startsWith('archive'))).toHaveLength(3)
+    expect(parts.upstream.asked.filter((requested) => requested.startsWith('archive'))).toHaveLength(3)
     blobs.vanish = 100
     expect(await failureOf(parts.archives.open(linux, newCall()))).toMatchObject({ code: 'STORAGE_FAILED' })
   })
 })
 
-it('an archive whose version is forgotten during its download is not downloaded twice', async () => {
+it('an archive is not downloaded twice if purge --forget runs during its download', async () => {
   const parts = await published()
   parts.upstream.beforeArchive = () => writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })
   expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
   expect(parts.upstream.count('archive')).toBe(1)
 })
 
-it('an archive whose version is forgotten during both attempts fails, and leaves no file', async () => {
+it('an archive fetch fails and leaves no file if purge --forget interrupts both attempts', async () => {
   const parts: TestParts = await published({
     findUnsafety: async () => void (await writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })),
   })

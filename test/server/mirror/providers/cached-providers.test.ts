@@ -89,13 +89,13 @@ const stores = [
       const stack = new AsyncDisposableStack()
       const { path } = stack.use(await makeTempFolder())
       const dataDir = join(path, 'data')
-      const folder = stack.use(await openDataDirectory({ dataDir, log: recordingLog().log }))
-      return { records: folder.records, close: () => stack.disposeAsync() }
+      const directory = stack.use(await openDataDirectory({ dataDir, log: recordingLog().log }))
+      return { records: directory.records, close: () => stack.disposeAsync() }
     },
   },
 ]
 
-describe.each(stores)('over records in $name', ({ open }) => {
+describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
   let records: RecordStore
   let close: () => Promise<void>
   let lines: Record<string, unknown>[]
@@ -107,32 +107,32 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
   afterEach(() => close())
 
-  function openCached(): CachedProviders {
+  function openStore(): CachedProviders {
     const recording = recordingLog()
     lines = recording.lines
     return new CachedProviders(records, new Inventory(recording), recording.log)
   }
 
-  it('replaces a lost trust record by a signed release: unsigned ones stay refused', async () => {
-    await writeTo(openCached()).saveRelease(widgetV1, release)
-    expect(await openCached().findTrust(widget)).toBeUndefined()
+  it("rebuilds a provider's lost trust record from a signed release", async () => {
+    await writeTo(openStore()).saveRelease(widgetV1, release)
+    expect(await openStore().findTrust(widget)).toBeUndefined()
     const signer = { keyId: 'ABCD', fingerprint: 'abcd', userId: '', signedAt: at, keyExpired: false, weak: false }
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
     const platforms = Object.entries(release.platforms).map(([name, entry]) => [name, { ...entry, authentication }])
-    await writeTo(openCached()).saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
-    expect(await openCached().findTrust(widget)).toEqual(trust)
-    expect(await openCached().findTrust(gadget)).toBeUndefined()
+    await writeTo(openStore()).saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
+    expect(await openStore().findTrust(widget)).toEqual(trust)
+    expect(await openStore().findTrust(gadget)).toBeUndefined()
   })
 
-  it('returns what was saved, at once and in the next process', async () => {
-    const before = openCached()
+  it('returns saved provider records immediately, and after a restart', async () => {
+    const before = openStore()
     expect(await before.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
     expect(await before.findTrust(widget)).toBeUndefined()
     await before.saveTrust(widget, trust)
     await writeTo(before).saveRelease(widgetV1, release)
     await writeTo(before).saveFreeze(widgetV1, frozen)
     await writeTo(before).saveArchive({ ...widgetV1, platform: linux }, archive())
-    for (const cachedProviders of [before, openCached()]) {
+    for (const cachedProviders of [before, openStore()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({
         release,
         frozen,
@@ -144,8 +144,8 @@ describe.each(stores)('over records in $name', ({ open }) => {
     expect(lines).toEqual([])
   })
 
-  it('keeps versions and origins apart', async () => {
-    const cachedProviders = openCached()
+  it('keeps the records of different versions and providers separate', async () => {
+    const cachedProviders = openStore()
     await writeTo(cachedProviders).saveArchive({ ...widgetV1, platform: linux }, archive())
     expect(await cachedProviders.find({ address: gadget, version: v1 })).toEqual({
       release: undefined,
@@ -156,8 +156,8 @@ describe.each(stores)('over records in $name', ({ open }) => {
     expect((await cachedProviders.find({ address: widget, version: assertVersion('1.0.1') })).archives.size).toBe(0)
   })
 
-  it('a version is installable when its first archive is cached; versions are sorted', async () => {
-    const cachedProviders = openCached()
+  it('lists a version as installable once its first archive is cached, in version order', async () => {
+    const cachedProviders = openStore()
     const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+build'].map(assertVersion)
     for (const version of versions) {
       await writeTo(cachedProviders).saveRelease({ address: widget, version }, { ...release, version })
@@ -167,69 +167,69 @@ describe.each(stores)('over records in $name', ({ open }) => {
     }
     const expected = ['1.9.0-beta.1', '1.9.0', '1.9.0+build', '1.10.0']
     expect(await cachedProviders.installableVersions(widget)).toEqual(expected)
-    expect(await openCached().installableVersions(widget)).toEqual(expected)
+    expect(await openStore().installableVersions(widget)).toEqual(expected)
   })
 
-  it('simultaneous changes of one version are all kept', async () => {
-    const cachedProviders = openCached()
+  it('keeps all concurrent writes to the records of one version', async () => {
+    const cachedProviders = openStore()
     await cachedProviders.find(widgetV1)
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64'].map(parsePlatform)
     await Promise.all([
       ...platforms.map((platform) =>
-        writeTo(cachedProviders).saveArchive({ ...widgetV1, platform: platform }, archive(v1, platform)),
+        writeTo(cachedProviders).saveArchive({ ...widgetV1, platform }, archive(v1, platform)),
       ),
       writeTo(cachedProviders).saveFreeze(widgetV1, frozen),
       writeTo(cachedProviders).saveRelease(widgetV1, release),
     ])
-    for (const each of [cachedProviders, openCached()]) {
-      const held = await each.find(widgetV1)
-      expect([...held.archives.keys()].sort()).toEqual(platforms.map(formatPlatform).sort())
-      expect([held.frozen, held.release]).toEqual([frozen, release])
+    for (const each of [cachedProviders, openStore()]) {
+      const cached = await each.find(widgetV1)
+      expect([...cached.archives.keys()].sort()).toEqual(platforms.map(formatPlatform).sort())
+      expect([cached.frozen, cached.release]).toEqual([frozen, release])
     }
   })
 
-  it('a read that runs during a change does not hide the change', async () => {
-    await writeTo(openCached()).saveRelease(widgetV1, release)
-    const cachedProviders = openCached()
-    const [, held] = await Promise.all([
+  it('does not lose a write to a version that is being read at the same time', async () => {
+    await writeTo(openStore()).saveRelease(widgetV1, release)
+    const cachedProviders = openStore()
+    const [, cached] = await Promise.all([
       writeTo(cachedProviders).saveFreeze(widgetV1, frozen),
       cachedProviders.find(widgetV1),
     ])
-    expect(held.release).toEqual(release)
+    expect(cached.release).toEqual(release)
     expect((await cachedProviders.find(widgetV1)).frozen).toEqual(frozen)
   })
 
-  it('an unreadable record is ignored and logged', async () => {
-    const good = openCached()
+  it('ignores and logs unreadable provider records', async () => {
+    const good = openStore()
     await writeTo(good).saveArchive({ ...widgetV1, platform: linux }, archive())
     await writeTo(good).saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
     await records.put([...VERSION_KEY, 'release'], { ...release, format: 2 })
     await records.put([...VERSION_KEY, 'archives', 'linux_amd64'], { ...archive(), digest: 'not a digest' })
     await records.put(['providers', 'registry.example.test', 'acme', 'widget', 'trust'], [])
-    const cachedProviders = openCached()
-    const held = await cachedProviders.find(widgetV1)
-    expect(held.release).toBeUndefined()
-    expect([...held.archives.keys()]).toEqual(['darwin_arm64'])
+    const cachedProviders = openStore()
+    const cached = await cachedProviders.find(widgetV1)
+    expect(cached.release).toBeUndefined()
+    expect([...cached.archives.keys()]).toEqual(['darwin_arm64'])
     expect(await cachedProviders.findTrust(widget)).toBeUndefined()
-    // The release is looked at twice: it might stand for the trust record.
-    const told = new Set(lines.map(({ level, record }) => `${level} ${record}`))
-    expect([...told].map((line) => line.split(' '))).toEqual([
+    // The release is read twice, because it is the fallback for the trust record.
+    const logged = new Set(lines.map(({ level, record }) => `${level} ${record}`))
+    expect([...logged].map((line) => line.split(' '))).toEqual([
       ['error', `${VERSION_KEY.join('/')}/archives/linux_amd64`],
       ['error', `${VERSION_KEY.join('/')}/release`],
       ['error', 'providers/registry.example.test/acme/widget/trust'],
     ])
   })
 
-  it('an archive replaces its lost freeze record', async () => {
-    const good = openCached()
+  it('treats a version with a cached archive as frozen, even if its freeze record is damaged', async () => {
+    const good = openStore()
     await writeTo(good).saveFreeze(widgetV1, frozen)
     await writeTo(good).saveArchive({ ...widgetV1, platform: linux }, archive())
     await records.put([...VERSION_KEY, 'pin'], { format: 'damaged' })
-    expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
+    expect((await openStore().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
-  it('a deleted archive is gone, at once and in the next process; evidence and freeze stay', async () => {
-    const before = openCached()
+  it('deleting an archive keeps its release and freeze records, also after a restart', async () => {
+    const before = openStore()
     await writeTo(before).saveRelease(widgetV1, release)
     await writeTo(before).saveFreeze(widgetV1, frozen)
     await writeTo(before).saveArchive({ ...widgetV1, platform: linux }, archive())
@@ -238,25 +238,25 @@ describe.each(stores)('over records in $name', ({ open }) => {
     await writeTo(before).deleteArchive({ ...widgetV1, platform: linux })
     await writeTo(before).deleteArchive({ ...widgetV1, platform: linux })
     expect(epoch.isCurrent).toBe(false)
-    for (const cachedProviders of [before, openCached()]) {
+    for (const cachedProviders of [before, openStore()]) {
       expect([...(await cachedProviders.find(widgetV1)).archives.keys()]).toEqual(['darwin_arm64'])
       expect(await cachedProviders.installableVersions(widget)).toEqual(['1.0.0'])
     }
     await writeTo(before).deleteArchive({ ...widgetV1, platform: darwin })
-    for (const cachedProviders of [before, openCached()]) {
+    for (const cachedProviders of [before, openStore()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
       expect(await cachedProviders.installableVersions(widget)).toEqual([])
     }
   })
 
   it('a version stays frozen if its freeze record was lost and its archive is deleted', async () => {
-    await writeTo(openCached()).saveArchive({ ...widgetV1, platform: linux }, archive())
-    await writeTo(openCached()).deleteArchive({ ...widgetV1, platform: linux })
-    expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
+    await writeTo(openStore()).saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(openStore()).deleteArchive({ ...widgetV1, platform: linux })
+    expect((await openStore().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
-  it('a deleted version keeps its evidence and stays frozen, unless it is to be forgotten', async () => {
-    const before = openCached()
+  it('a purged version keeps its release and stays frozen, unless the forget option is set', async () => {
+    const before = openStore()
     const other = assertVersion('2.0.0')
     for (const version of [v1, other]) {
       await writeTo(before).saveRelease({ address: widget, version }, { ...release, version })
@@ -265,13 +265,13 @@ describe.each(stores)('over records in $name', ({ open }) => {
     }
     await records.put([...VERSION_KEY, 'archives', 'plan9_mips'], 'unreadable')
     await writeTo(before).deleteVersion(widgetV1, { forget: false })
-    for (const cachedProviders of [before, openCached()]) {
+    for (const cachedProviders of [before, openStore()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
       expect(await cachedProviders.installableVersions(widget)).toEqual([other])
     }
     expect(await records.children([...VERSION_KEY, 'archives'])).toEqual([])
     await writeTo(before).deleteVersion(widgetV1, { forget: true })
-    for (const cachedProviders of [before, openCached()]) {
+    for (const cachedProviders of [before, openStore()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({
         release: undefined,
         frozen: undefined,
@@ -282,8 +282,8 @@ describe.each(stores)('over records in $name', ({ open }) => {
     expect(await records.children(VERSION_KEY)).toEqual([])
   })
 
-  it('simultaneous saves and deletions take effect in the order of the calls, in memory and on disk', async () => {
-    const cachedProviders = openCached()
+  it('concurrent saves and deletions of provider records take effect in call order', async () => {
+    const cachedProviders = openStore()
     const [saved, deleted] = [assertVersion('1.1.0'), assertVersion('1.2.0')]
     await Promise.all([
       writeTo(cachedProviders).deleteArchive({ address: widget, version: saved, platform: linux }),
@@ -296,16 +296,16 @@ describe.each(stores)('over records in $name', ({ open }) => {
       writeTo(cachedProviders).deleteVersion({ address: widget, version: deleted }, { forget: true }),
       cachedProviders.find({ address: widget, version: deleted }),
     ])
-    for (const each of [cachedProviders, openCached()]) {
+    for (const each of [cachedProviders, openStore()]) {
       expect(await each.installableVersions(widget)).toEqual([saved])
       expect([...(await each.find({ address: widget, version: saved })).archives.keys()]).toEqual(['linux_amd64'])
       expect((await each.find({ address: widget, version: deleted })).archives.size).toBe(0)
     }
   })
 
-  it('reading a version keeps no copy in memory', async () => {
-    await writeTo(openCached()).saveRelease(widgetV1, release)
-    const cachedProviders = openCached()
+  it('read() does not add a version to the in-memory cache', async () => {
+    await writeTo(openStore()).saveRelease(widgetV1, release)
+    const cachedProviders = openStore()
     expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
     await records.delete([...VERSION_KEY, 'release'])
     expect((await cachedProviders.read(widgetV1)).release).toBeUndefined()
@@ -314,13 +314,13 @@ describe.each(stores)('over records in $name', ({ open }) => {
     expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
   })
 
-  it('names that are not versions are ignored', async () => {
+  it('ignores record directories whose names are not valid versions', async () => {
     await records.put([...VERSION_KEY.slice(0, -1), 'latest', 'archives', 'linux_amd64'], archive())
-    expect(await openCached().installableVersions(widget)).toEqual([])
+    expect(await openStore().installableVersions(widget)).toEqual([])
   })
 })
 
-/** Fails as often as told, and then works. */
+/** Fails `failures` times, and then works. */
 class FailingRecordStore extends MemoryRecordStore {
   failures = 0
 
@@ -335,8 +335,8 @@ class FailingRecordStore extends MemoryRecordStore {
   }
 }
 
-describe('when the store fails', () => {
-  it('a failed read is not remembered', async () => {
+describe('storage errors', () => {
+  it('a failed read of provider records is not cached', async () => {
     const records = new FailingRecordStore()
     const cachedProviders = new CachedProviders(records, new Inventory(recordingLog()), recordingLog().log)
     records.failures = 1
@@ -347,7 +347,7 @@ describe('when the store fails', () => {
     expect(await cachedProviders.installableVersions(widget)).toEqual([])
   })
 
-  it('what could not be written does not count as cached', async () => {
+  it('a provider record that could not be written does not count as cached', async () => {
     const records = new FailingRecordStore()
     const cachedProviders = new CachedProviders(records, new Inventory(recordingLog()), recordingLog().log)
     for (const save of [

@@ -3,7 +3,7 @@ import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { writeTo } from '../locked-writes.ts'
 import { createParts, failureOf, freshness, newCall, widgetV1 } from '../parts-fixture.ts'
 
-it('a platform that exists only in a refused generation is refused, not reported as absent', async () => {
+it('a platform that only a rejected republish adds fails with RELEASE_CHANGED, not a 404', async () => {
   const { upstream, releases, cachedProviders, clock } = createParts()
   await upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
   await releases.get(widgetV1, newCall())
@@ -17,8 +17,8 @@ it('a platform that exists only in a refused generation is refused, not reported
   clock.advance(freshness.freshForMs)
   const { value: known } = await releases.refresh(widgetV1, newCall())
   expect(Object.keys(known.release.platforms)).toEqual(['linux_amd64'])
-  const asked = releases.getPackage({ ...widgetV1, platform: parsePlatform('darwin_arm64') }, newCall())
-  expect(await failureOf(asked)).toMatchObject({ code: 'RELEASE_CHANGED' })
+  const added = releases.getPackage({ ...widgetV1, platform: parsePlatform('darwin_arm64') }, newCall())
+  expect(await failureOf(added)).toMatchObject({ code: 'RELEASE_CHANGED' })
   const unknown = releases.getPackage({ ...widgetV1, platform: parsePlatform('windows_386') }, newCall())
   expect(await failureOf(unknown)).toMatchObject({ code: 'PLATFORM_NOT_FOUND' })
 })

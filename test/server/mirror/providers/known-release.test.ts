@@ -39,14 +39,14 @@ function release(...platforms: string[]): Release {
   }
 }
 
-function answer(fields: Partial<AuthenticatedRelease>): AuthenticatedRelease {
+function createResponse(fields: Partial<AuthenticatedRelease>): AuthenticatedRelease {
   const lists = { packages: [], refused: [], absent: [], unanswered: [], notes: [] }
   return { ...lists, filenames: new Map(), evidence: new Map(), signed: false, mayBeMixed: false, ...fields }
 }
 
 const down = outage()
 const inferred = { filename: 'widget_darwin.zip', digest, authentication: { rule: 'stated-checksum' as const, digest } }
-const gaps = answer({
+const gaps = createResponse({
   refused: [{ platform: parsePlatform('windows_386'), error: down }],
   absent: [
     { platform: parsePlatform('linux_arm'), upstreamUrl: 'https://registry.example.test/x', detail: 'never built' },
@@ -58,16 +58,16 @@ const gaps = answer({
   ],
 })
 
-describe('the reason why a platform is missing', () => {
+describe('errors for missing platforms', () => {
   const problems = problemsOf(gaps, widgetV1)
 
-  it('is known for every platform that was requested and not accepted', () => {
+  it('every requested platform that was not accepted has an error', () => {
     const names = ['windows_386', 'darwin_arm64', 'freebsd_arm', 'linux_arm', 'linux_386']
     expect([...problems.keys()]).toEqual(names)
     expect(problems.get('windows_386')).toBe(down)
   })
 
-  it('includes what the origin says with a 404', () => {
+  it("the error for a missing platform includes the origin's 404 message", () => {
     expect(problems.get('linux_arm')).toMatchObject({
       code: 'PLATFORM_NOT_FOUND',
       message: expect.stringContaining('the origin says: never built'),
@@ -76,25 +76,25 @@ describe('the reason why a platform is missing', () => {
     expect(problems.get('linux_386')?.message).toMatch(/ is not published for linux_386$/)
   })
 
-  it('is not kept for a platform that is already recorded', () => {
+  it("a platform's fetch error is dropped if the platform is already recorded", () => {
     const known = releaseWithGaps(release('windows_386'), gaps, problems)
     expect([...known.problems.keys()]).not.toContain('windows_386')
   })
 })
 
-describe('platforms without an answer', () => {
-  it('are inferred if SHA256SUMS names them, else unanswered', () => {
+describe('platforms without a response', () => {
+  it('a platform whose metadata request failed is inferred if SHA256SUMS lists it', () => {
     const known = releaseWithGaps(release('linux_amd64'), gaps, new Map())
     expect(known.inferred).toEqual(new Map([['darwin_arm64', inferred]]))
     expect(known.unanswered).toBe(down)
   })
 
-  it('do not matter if they are already recorded', () => {
+  it('a failed metadata request is ignored if its platform is already recorded', () => {
     const known = releaseWithGaps(release('darwin_arm64', 'freebsd_arm'), gaps, new Map())
     expect([known.inferred.size, known.unanswered]).toEqual([0, undefined])
   })
 
-  it('stay open in a newer record, unless it has them', () => {
+  it('unresolved platforms carry over to a newer release record, unless it includes them', () => {
     const before = releaseWithGaps(release('linux_amd64'), gaps, problemsOf(gaps, widgetV1))
     const now = knownRelease(release('linux_amd64', 'darwin_arm64', 'linux_arm'), before)
     expect(now.inferred.size).toBe(0)
@@ -104,7 +104,7 @@ describe('platforms without an answer', () => {
   })
 })
 
-it('a release without a platform, known or inferred, is empty', () => {
+it('a release is empty only if it has neither recorded nor inferred platforms', () => {
   expect(isEmpty(knownRelease(release()))).toBe(true)
   expect(isEmpty(knownRelease(release('linux_amd64')))).toBe(false)
   expect(isEmpty(releaseWithGaps(release(), gaps, new Map()))).toBe(false)

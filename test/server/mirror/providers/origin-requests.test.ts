@@ -37,7 +37,7 @@ const archives = async () => (await mirror.version(provider, version)).json().ar
 const refresh = async () =>
   (await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: `${HOST}/${provider}`, version } })).text
 
-/** Requests for the list, documents, SHA256SUMS, the signature and archives. */
+/** Requests for the version list, download metadata, SHA256SUMS, the signature and archives. */
 const counts = () =>
   ['versions', 'download', 'sums', 'signature', 'archive'].map((kind) => origin.count(`${kind} ${provider}`))
 
@@ -53,7 +53,7 @@ async function cached(more: Partial<Publication> = {}) {
   return release
 }
 
-test('a release costs five requests, each other platform two, and an expired list one', async () => {
+test('a first install costs five origin requests, each further platform two, and an expired list one', async () => {
   await cached()
   expect(counts()).toEqual([1, 1, 1, 1, 1])
   await Promise.all(platforms.flatMap((each) => [init(each), fetchPackage(mirror, provider, version, each)]))
@@ -64,7 +64,7 @@ test('a release costs five requests, each other platform two, and an expired lis
   expect(counts()).toEqual([2, 6, 1, 1, 6])
 })
 
-test('other platforms keep their hashes and install while the registry is down, even after a restart', async () => {
+test('uncached platforms of a known release install while the registry is down, even after a restart', async () => {
   const release = await cached({ packages: true })
   origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { status: 500 })
   await mirror.restart()
@@ -81,8 +81,8 @@ test('other platforms keep their hashes and install while the registry is down, 
 
 test.each([
   ['the whole registry', {}],
-  ['only its own document', { platform: MAC }],
-])('another platform installs while %s hangs', async (_, only) => {
+  ['only its own metadata request', { platform: MAC }],
+])('an uncached platform of a known release installs while %s hangs', async (_, only) => {
   const release = await cached()
   const outage = Promise.withResolvers<void>()
   origin.fault({ kind: 'download', ...only }, { until: outage.promise })
@@ -93,21 +93,21 @@ test.each([
 test.each([
   ['is missing', 404],
   ['contradicts SHA256SUMS', 502],
-])('a platform whose own document %s is not served', async (_, status) => {
+])('a platform is not served if its download metadata %s', async (_, status) => {
   await cached({ document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given) })
   if (status === 404) origin.fault({ kind: 'download', platform: MAC }, { status })
   expect((await askDownload(mirror, provider, version, MAC)).status).toBe(status)
   expect(Object.keys(await archives()).sort()).toEqual(platforms.filter((name) => name !== MAC))
 })
 
-test('a platform whose own document contradicts SHA256SUMS is not served while the other documents are slow', async () => {
+test('a platform whose metadata contradicts SHA256SUMS is not served, even if other platforms are slow', async () => {
   await cached({ document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given) })
   origin.fault({ kind: 'download', platform: 'linux_386' }, { delayMs: 2_000 })
   expect((await mirror.archive(provider, version, MAC)).status).toBeGreaterThanOrEqual(502)
   expect(origin.count(`archive ${provider}`)).toBe(1)
 })
 
-test.each([404, 503])('an origin that responds with %i is not asked again for each client', async (status) => {
+test.each([404, 503])('download metadata that fails with %i is not requested again for each client', async (status) => {
   await cached()
   origin.fault({ kind: 'download' }, { status })
   await askDownload(mirror, provider, version, MAC)
@@ -129,7 +129,7 @@ test('warming all platforms of a known release leaves out one that the origin la
     .toMatchObject({ state: 'done', progress: { total: 5 }, outcomes: { done: 4, held: 1 } })
 })
 
-test('another platform installs after the key was rotated', async () => {
+test('an uncached platform of a known release installs after the signing key was rotated', async () => {
   await cached(SAME_BYTES)
   const { signature } = await publish({ ...SAME_BYTES, key: await createOriginKey() })
   expect((await fetchPackage(mirror, provider, version, MAC)).signature.body).toEqual(signature)
@@ -142,14 +142,14 @@ test('a withdrawn version keeps the metadata of all platforms', async () => {
   expect(Object.keys(await archives())).toHaveLength(6)
 })
 
-test('a new platform appears with the next list', async () => {
+test('a platform that is added to a release appears once the version list is refreshed', async () => {
   await cached(SAME_BYTES)
   await publish({ ...SAME_BYTES, platforms: [...platforms, 'linux_arm'] })
   clock.advance(6 * MINUTE)
   await expect.poll(archives).toHaveProperty('linux_arm')
 })
 
-test('refresh does not report derived platforms as new', async () => {
+test('refresh does not report platforms that were derived from SHA256SUMS as new', async () => {
   await cached()
   expect(JSON.parse(await refresh())).toMatchObject({ outcome: 'unchanged', added: [] })
 })

@@ -13,7 +13,7 @@ function h1(letter: string): PackageHash {
   return hash
 }
 
-const truth = h1('T')
+const correctHash = h1('T')
 const zip = Buffer.from('an archive')
 const digest: Sha256 = sha256(zip)
 
@@ -25,7 +25,10 @@ interface Fixture {
   isInUse?: boolean
 }
 
-function createHashes(hash: Hasher['hash'] = async () => ({ hashes: [truth] }), records = new MemoryRecordStore()) {
+function createHashes(
+  hash: Hasher['hash'] = async () => ({ hashes: [correctHash] }),
+  records = new MemoryRecordStore(),
+) {
   const blobs = new MemoryBlobStore()
   const { log, lines } = recordingLog()
   const disposed = Promise.withResolvers<never>()
@@ -47,27 +50,27 @@ function createHashes(hash: Hasher['hash'] = async () => ({ hashes: [truth] }), 
 }
 
 describe('the h1 of an archive', () => {
-  it('is computed once, in the background, and kept for the next process', async () => {
+  it("an archive's h1 hash is computed once in the background, and survives a restart", async () => {
     const fixture = await createHashes()
     expect(await fixture.hashes.find(digest)).toBeUndefined()
-    for (let turn = 0; turn < 5; turn++) fixture.hashes.ensure(digest, [], 'acme/widget')
+    for (let attempt = 0; attempt < 5; attempt++) fixture.hashes.ensure(digest, [], 'acme/widget')
     expect(await fixture.hashes.find(digest)).toBeUndefined()
-    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await settle()
     expect(fixture.hashed).toBe(1)
     const next = await createHashes(undefined, fixture.records)
-    expect(await next.hashes.find(digest)).toEqual([truth])
+    expect(await next.hashes.find(digest)).toEqual([correctHash])
     next.hashes.ensure(digest, [], 'acme/widget')
     await settle()
     expect(next.hashed).toBe(0)
   })
 
   it.each<[string, (fixture: Fixture) => unknown]>([
-    ['it ends', (fixture) => Object.assign(fixture, { isInUse: false }).hashes.resume()],
+    ['the transfer ends', (fixture) => Object.assign(fixture, { isInUse: false }).hashes.resume()],
     ['someone needs the hash', ({ hashes }) => hashes.get(digest, 'acme/widget')],
     ['ten seconds have passed', () => vi.advanceTimersByTimeAsync(5_000)],
-  ])('is not computed during a transfer, until %s', async (_, act) => {
+  ])('hashing an archive that clients are downloading is delayed until %s', async (_, act) => {
     const fixture = Object.assign(await createHashes(), { isInUse: true })
     using opened = vi.spyOn(MemoryBlobStore.prototype, 'localFile')
     vi.useFakeTimers()
@@ -78,50 +81,50 @@ describe('the h1 of an archive', () => {
     expect(opened).not.toHaveBeenCalled()
     await act(fixture)
     vi.useRealTimers()
-    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
   })
 
-  it('that does not exist is remembered, with the reason in the log', async () => {
+  it('an archive that has no h1 hash is recorded as such, and the reason is logged', async () => {
     const fixture = await createHashes(async () => ({ hashes: [], reason: 'not a zip' }))
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => fixture.hashes.find(digest)).toEqual([])
     expect(fixture.lines).toMatchObject([{ level: 'warn', archive: 'acme/widget', reason: 'not a zip' }])
   })
 
-  it('that could not be computed is tried again', async () => {
+  it('computing an h1 hash is retried after the hasher throws', async () => {
     let failures = 1
     const fixture = await createHashes(async () => {
       if (failures-- > 0) throw new Error('the worker died')
-      return { hashes: [truth] }
+      return { hashes: [correctHash] }
     })
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => fixture.lines.length).toBe(1)
     await settle()
     fixture.hashes.ensure(digest, [], 'acme/widget')
-    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
   })
 
   it.each(['no h1: took longer than 300000 ms', 'no h1: the worker ended with code 1'])(
-    'is tried again after a restart, and not before: %s',
+    'hashing is retried only after a restart if the worker fails with "%s"',
     async (reason) => {
       const first = await createHashes(async () => ({ hashes: [], reason }))
-      for (let turn = 0; turn < 2; turn++) expect(await first.hashes.get(digest, 'acme/widget')).toEqual([])
+      for (let attempt = 0; attempt < 2; attempt++) expect(await first.hashes.get(digest, 'acme/widget')).toEqual([])
       expect(first.hashed).toBe(1)
       const next = await createHashes(undefined, first.records)
-      expect(await next.hashes.get(digest, 'acme/widget')).toEqual([truth])
+      expect(await next.hashes.get(digest, 'acme/widget')).toEqual([correctHash])
     },
   )
 
-  it('is tried again if its file vanished, also where that was recorded', async () => {
+  it("hashing is retried if the archive's file was missing, even if that failure was recorded", async () => {
     const vanished = await hashPackageZip('/no/such.zip')
     const results = [vanished]
-    const fixture = await createHashes(async () => results.pop() ?? { hashes: [truth] })
+    const fixture = await createHashes(async () => results.pop() ?? { hashes: [correctHash] })
     await fixture.records.put(['hashes', digest], { format: 1, h1: [], reason: vanished.reason })
     expect(await fixture.hashes.get(digest, 'acme/widget')).toEqual([])
-    expect(await fixture.hashes.get(digest, 'acme/widget')).toEqual([truth])
+    expect(await fixture.hashes.get(digest, 'acme/widget')).toEqual([correctHash])
   })
 
-  it('is not computed for an archive that is not cached any more', async () => {
+  it('no h1 hash is computed for an archive that is no longer cached', async () => {
     const fixture = await createHashes()
     const other = sha256(Buffer.from('gone'))
     fixture.hashes.ensure(other, [], 'acme/widget')
@@ -130,61 +133,61 @@ describe('the h1 of an archive', () => {
     expect([fixture.hashed, fixture.lines.length]).toEqual([0, 0])
   })
 
-  it('is computed again if its record is unreadable', async () => {
+  it('an h1 hash is computed again if its record is unreadable', async () => {
     const fixture = await createHashes()
     await fixture.records.put(['hashes', digest], { format: 1, h1: ['nonsense'] })
     fixture.hashes.ensure(digest, [], 'acme/widget')
-    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
   })
 })
 
-describe('what an origin states', () => {
-  it('is reported if it is wrong, and the computed hash is served', async () => {
+describe('h1 hashes declared by the origin', () => {
+  it('a wrong h1 hash from the origin is logged, and the computed hash is used', async () => {
     const fixture = await createHashes()
     fixture.hashes.ensure(digest, [h1('L')], 'acme/widget')
-    await expect.poll(() => fixture.hashes.find(digest)).toEqual([truth])
-    expect(fixture.lines).toMatchObject([{ level: 'error', claimed: [h1('L')], computed: [truth] }])
+    await expect.poll(() => fixture.hashes.find(digest)).toEqual([correctHash])
+    expect(fixture.lines).toMatchObject([{ level: 'error', claimed: [h1('L')], computed: [correctHash] }])
   })
 
-  it('is not reported if it is right, or if nothing could be computed', async () => {
+  it("the origin's h1 hash is not reported as wrong if it matches, or if none could be computed", async () => {
     const good = await createHashes()
-    good.hashes.ensure(digest, [truth], 'acme/widget')
-    await expect.poll(() => good.hashes.find(digest)).toEqual([truth])
+    good.hashes.ensure(digest, [correctHash], 'acme/widget')
+    await expect.poll(() => good.hashes.find(digest)).toEqual([correctHash])
     expect(good.lines).toEqual([])
     const none = await createHashes(async () => ({ hashes: [], reason: 'not a zip' }))
-    none.hashes.ensure(digest, [truth], 'acme/widget')
+    none.hashes.ensure(digest, [correctHash], 'acme/widget')
     await expect.poll(() => none.hashes.find(digest)).toEqual([])
     expect(none.lines.map(({ level }) => level)).toEqual(['warn'])
   })
 })
 
-describe('closing', () => {
-  it('aborts running work and records nothing more', async () => {
+describe('PackageHashCache.close', () => {
+  it('closing the hash cache aborts running work, and records nothing more', async () => {
     const result = Promise.withResolvers<{ hashes: PackageHash[] }>()
     const fixture = await createHashes(() => result.promise)
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => fixture.hashed).toBe(1)
     await fixture.hashes.close()
-    result.resolve({ hashes: [truth] })
+    result.resolve({ hashes: [correctHash] })
     fixture.hashes.ensure(digest, [], 'acme/widget')
     await settle()
     expect(await fixture.records.children(['hashes'])).toEqual([])
     expect(fixture.hashed).toBe(1)
   })
 
-  it('a hash that arrives after closing is not recorded', async () => {
+  it('an h1 hash that completes during shutdown is not recorded', async () => {
     const result = Promise.withResolvers<{ hashes: PackageHash[] }>()
     const blobs = new MemoryBlobStore()
     await blobs.put(zip)
     const records = new MemoryRecordStore()
-    // It does not give up, but ends well in the moment in which it is closed.
+    // This hasher succeeds just as it is closed, instead of aborting.
     let hashed = 0
     const hasher: Hasher = {
       hash: () => {
         hashed += 1
         return result.promise
       },
-      [Symbol.asyncDispose]: async () => result.resolve({ hashes: [truth] }),
+      [Symbol.asyncDispose]: async () => result.resolve({ hashes: [correctHash] }),
     }
     const hashes = new PackageHashes({ records, blobs, hasher, log: recordingLog().log })
     hashes.ensure(digest, [], 'acme/widget')

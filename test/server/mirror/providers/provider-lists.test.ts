@@ -14,8 +14,8 @@ function find({ providerLists }: TestParts, version = '1.0.0') {
   return providerLists.getVersion({ address: widget, version: assertVersion(version) }, newCall())
 }
 
-/** Holds one archive of 1.0.0. */
-async function holding(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
+/** Caches one archive of 1.0.0. */
+async function withCachedArchive(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
   const parts = createParts(options)
   await parts.upstream.publish('1.0.0')
   const { value } = await parts.archives.open({ address: widget, version: v1, platform: linux }, newCall())
@@ -24,23 +24,26 @@ async function holding(options: Parameters<typeof createParts>[0] = {}): Promise
   return parts
 }
 
-describe('the versions with what is known of each', () => {
+describe('ProviderVersionLists.describe', () => {
   function describeAll({ providerLists }: TestParts) {
     return providerLists.describe(widget, newCall())
   }
 
-  it('come from the records if the origin does not list them any more', async () => {
-    const parts = await holding()
+  it("a version's protocols and platforms come from its record if the origin is down or sealed", async () => {
+    const parts = await withCachedArchive()
     parts.upstream.beforeVersions = () => {
       throw outage()
     }
     parts.clock.advance(freshness.freshForMs)
-    const away = createParts({ ...parts })
+    const duringOutage = createParts({ ...parts })
     const platforms = PLATFORMS.map(parsePlatform)
-    const held = { version: '1.0.0', protocols: ['5.0'], platforms }
-    expect(await describeAll(away)).toMatchObject({ value: { versions: [held], warnings: [] }, outcome: 'stale' })
+    const cached = { version: '1.0.0', protocols: ['5.0'], platforms }
+    expect(await describeAll(duringOutage)).toMatchObject({
+      value: { versions: [cached], warnings: [] },
+      outcome: 'stale',
+    })
     const sealed = createParts({ ...parts, upstreamFor: () => undefined })
-    expect((await describeAll(sealed)).value.versions).toEqual([{ ...held, platforms: [linux] }])
+    expect((await describeAll(sealed)).value.versions).toEqual([{ ...cached, platforms: [linux] }])
 
     await parts.records.delete(['providers', 'registry.example.test', 'acme', 'widget', 'versions', '1.0.0', 'release'])
     const lost = createParts({ ...parts, upstreamFor: () => undefined })
@@ -49,8 +52,8 @@ describe('the versions with what is known of each', () => {
   })
 })
 
-describe('the versions that a client may choose', () => {
-  it('are those of the origin, ascending, requested once while they are fresh', async () => {
+describe('ProviderVersionLists.list', () => {
+  it("lists the origin's versions in ascending order, and caches the list", async () => {
     const parts = createParts()
     for (const version of ['1.10.0', '1.9.0', '1.10.0-beta.1']) await parts.upstream.publish(version)
     expect(await list(parts)).toEqual({ value: ['1.9.0', '1.10.0-beta.1', '1.10.0'], outcome: 'miss' })
@@ -58,16 +61,16 @@ describe('the versions that a client may choose', () => {
     expect(parts.upstream.count('versions')).toBe(1)
   })
 
-  it('include cached versions that the origin has dropped', async () => {
-    const parts = await holding()
+  it('lists cached versions that the origin has withdrawn', async () => {
+    const parts = await withCachedArchive()
     parts.upstream.withdraw('1.0.0')
     await parts.upstream.publish('2.0.0')
     parts.clock.advance(freshness.freshForMs)
     expect(await list(parts)).toEqual({ value: ['1.0.0', '2.0.0'], outcome: 'miss' })
   })
 
-  it('are the cached ones, marked as stale, while the origin is down or has dropped the provider', async () => {
-    const parts = await holding()
+  it('lists the cached versions as stale if the origin is down or has removed the provider', async () => {
+    const parts = await withCachedArchive()
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.beforeVersions = () => {
       throw providerNotFound(widget)
@@ -88,7 +91,7 @@ describe('the versions that a client may choose', () => {
     })
   })
 
-  it('with nothing cached: a 404 is a 404, and an outage is an outage', async () => {
+  it("passes on the origin's 404 or outage if no version is cached", async () => {
     const parts = createParts()
     expect(await failureOf(list(parts))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     parts.clock.advance(freshness.notFoundForMs)
@@ -98,8 +101,8 @@ describe('the versions that a client may choose', () => {
     expect(await failureOf(list(parts))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
   })
 
-  it('are only the cached ones in a sealed mirror', async () => {
-    const before = await holding()
+  it('lists only cached versions on a sealed mirror', async () => {
+    const before = await withCachedArchive()
     await before.upstream.publish('2.0.0')
     expect(await list(createParts({ ...before, upstreamFor: () => undefined }))).toMatchObject({
       value: ['1.0.0'],
@@ -109,18 +112,18 @@ describe('the versions that a client may choose', () => {
     expect(before.upstream.asked).toEqual([])
   })
 
-  it('unreadable entries of a list are logged', async () => {
+  it("logs invalid entries in the origin's version list", async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
-    const honest = parts.upstream.versions.bind(parts.upstream)
-    parts.upstream.versions = async (...args) => ({ ...(await honest(...args)), problems: ['left out "latest"'] })
+    const original = parts.upstream.versions.bind(parts.upstream)
+    parts.upstream.versions = async (...args) => ({ ...(await original(...args)), problems: ['left out "latest"'] })
     await list(parts)
     expect(parts.lines).toMatchObject([{ level: 'warn', problems: ['left out "latest"'] }])
   })
 })
 
-describe('a version that the remembered list does not have', () => {
-  it('causes one refresh, because it may be new', async () => {
+describe('a version that is not in the cached list', () => {
+  it('a request for an unlisted version refreshes the version list once', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     await list(parts)
@@ -130,18 +133,18 @@ describe('a version that the remembered list does not have', () => {
     expect(parts.upstream.count('versions')).toBe(2)
   })
 
-  it('is not found if the new list does not have it either', async () => {
+  it('a version that a newly fetched list lacks fails with VERSION_NOT_FOUND', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     expect(await failureOf(find(parts, '9.9.9'))).toMatchObject({
       code: 'VERSION_NOT_FOUND',
       fields: { address: 'registry.example.test/acme/widget', version: '9.9.9' },
     })
-    // It was fresh: asked for by this very request.
+    // This request has just fetched the list, so it is not refreshed again.
     expect(parts.upstream.count('versions')).toBe(1)
   })
 
-  it('causes at most one request in five seconds, whatever versions clients invent', async () => {
+  it('requests for unknown versions refresh the version list at most once in five seconds', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     await list(parts)
@@ -153,7 +156,7 @@ describe('a version that the remembered list does not have', () => {
     expect(parts.upstream.count('versions') - 1).toBeGreaterThanOrEqual(3)
   })
 
-  it('is an outage, not a 404, while the origin is down, for every request', async () => {
+  it('a request for an unlisted version reports an outage, not a 404, while the origin is down', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     await list(parts)
@@ -166,11 +169,11 @@ describe('a version that the remembered list does not have', () => {
       expect(await find(parts, '1.0.0')).toMatchObject({ version: '1.0.0' })
       parts.clock.advance(1_000)
     }
-    // And the origin is left alone for the time of the back-off.
+    // The origin is not queried during the backoff.
     expect(parts.upstream.count('versions') - 1).toBeLessThanOrEqual(3)
   })
 
-  it('a clock that is set back neither blocks refreshes nor lifts their limit', async () => {
+  it('after the clock is set back, unknown versions still refresh the list, at a limited rate', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     await list(parts)

@@ -32,8 +32,8 @@ async function download({ providers }: TestParts, platform = 'linux_amd64'): Pro
   await value[Symbol.asyncDispose]()
 }
 
-describe('the packages of a version', () => {
-  it('are those of all platforms, cached or not, each with its own zh; no archive is requested', async () => {
+describe('ProviderService.listPackages', () => {
+  it('lists every platform with its zh hash, without downloading any archive', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     expect(await listed(parts)).toEqual(
@@ -42,7 +42,7 @@ describe('the packages of a version', () => {
     expect(parts.upstream.count('archive')).toBe(0)
   })
 
-  it('have the h1 that the origin states until the archive is cached, then the computed one', async () => {
+  it("lists the origin's h1 hash until the archive is cached, and then the computed hash", async () => {
     const hasher = { ...fakeHasher(), hash: async () => ({ hashes: [h1('T')] }) }
     const parts = createParts({ hasher })
     await parts.upstream.publish('1.0.0', { statedHashes: [h1('S')] })
@@ -54,7 +54,7 @@ describe('the packages of a version', () => {
     expect(parts.lines.some(({ msg }) => String(msg).includes('incorrect h1'))).toBe(true)
   })
 
-  it('that are cached but not hashed yet are hashed when a client asks', async () => {
+  it('computes the missing h1 hash of a cached archive when its version is requested', async () => {
     const before = createParts()
     await before.upstream.publish('1.0.0')
     await download(before)
@@ -65,7 +65,7 @@ describe('the packages of a version', () => {
     await expect.poll(async () => (await listed(parts)).linux_amd64?.[1]).toBe(h1('T'))
   })
 
-  it('without a document are known from SHA256SUMS', async () => {
+  it('lists a platform from SHA256SUMS if its metadata request fails', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     parts.upstream.platformFaults.set('darwin_arm64', outage())
@@ -73,14 +73,14 @@ describe('the packages of a version', () => {
     expect((await listed(parts)).darwin_arm64).toEqual([zipHash(digest)])
   })
 
-  it('are an outage, not a shorter list, while one platform is unknown', async () => {
+  it('reports an outage instead of omitting a platform whose digest is unknown', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { sums: false })
     parts.upstream.platformFaults.set('darwin_arm64', outage())
     expect(await failureOf(listed(parts))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
   })
 
-  it('are only the cached ones in a sealed mirror', async () => {
+  it('lists only cached platforms on a sealed mirror', async () => {
     const before = createParts()
     await before.upstream.publish('1.0.0')
     await download(before, 'darwin_arm64')
@@ -89,7 +89,7 @@ describe('the packages of a version', () => {
   })
 })
 
-it('refuses everything about an origin that the caller may not see, cached or not, and does not ask the origin', async () => {
+it('provider requests for a disallowed origin are denied without contacting it, even if cached', async () => {
   const parts = createParts()
   await parts.upstream.publish('1.0.0')
   await download(parts)
@@ -97,7 +97,7 @@ it('refuses everything about an origin that the caller may not see, cached or no
   const { providers } = parts
   const nothing = { id: 'nothing', allowsOrigin: () => false }
   const id = { ...widgetV1, platform: parsePlatform('linux_amd64') }
-  const questions: Record<string, () => Promise<unknown>> = {
+  const requests: Record<string, () => Promise<unknown>> = {
     listVersions: () => providers.listVersions(nothing, widget, newCall()),
     describeVersions: () => providers.describeVersions(nothing, widget, newCall()),
     listPackages: () => providers.listPackages(nothing, widgetV1, newCall()),
@@ -110,13 +110,13 @@ it('refuses everything about an origin that the caller may not see, cached or no
     findArchive: () => providers.findArchive(nothing, id),
     getArchiveDigest: () => providers.getArchiveDigest(nothing, id, newCall()),
   }
-  for (const [name, ask] of Object.entries(questions)) {
-    expect(await failureOf(ask()), name).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
+  for (const [name, request] of Object.entries(requests)) {
+    expect(await failureOf(request()), name).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
   }
   expect(parts.upstream.asked).toEqual([])
 })
 
-it('reports the use of archives that were served, and of no others', async () => {
+it('only archives that are actually served count as used', async () => {
   const parts = createParts()
   await parts.upstream.publish('1.0.0')
   await listed(parts)
@@ -134,26 +134,26 @@ it('reports the use of archives that were served, and of no others', async () =>
 
 it.each([
   [
-    'list of versions',
+    'version list fetch',
     async (parts: TestParts) => {
       parts.upstream.beforeVersions = hang
       await parts.providers.listVersions(everything, widget, newCall())
     },
   ],
   [
-    'check of a release',
+    'release check',
     async (parts: TestParts) => {
       parts.upstream.beforeRelease = (_, signal) => hang(signal)
       await listed(parts)
     },
   ],
-])('closing waits for a %s that is on its way, until the process stops it', async (_, ask) => {
+])('close() waits for a running %s until shutdown aborts it', async (_, request) => {
   const parts = createParts()
   await parts.upstream.publish('1.0.0')
   await parts.providers.listVersions(everything, widget, newCall())
   await download(parts)
   parts.clock.advance(365 * 86_400_000)
-  await ask(parts)
+  await request(parts)
   let closed = false
   const closing = parts.providers.close().then(() => {
     closed = true

@@ -22,14 +22,14 @@ import { sha256 } from '../scripted-upstream.ts'
 const AT = '2026-11-30T12:00:00.000Z'
 const LATER = '2026-12-01T12:00:00.000Z'
 
-/** File content by platform; `manifest` is a line of SHA256SUMS that is no platform's. */
+/** File contents by platform. `manifest` is a line of SHA256SUMS that belongs to no platform. */
 type Files = Readonly<Record<string, string>>
 
 function filenameOf(name: string): string {
   return `widget_1.0.0_${name}.zip`
 }
 
-/** An origin's answer that was accepted; `answered` are the platforms whose document came. */
+/** An accepted origin response. `answered` lists the platforms whose metadata arrived. */
 function authenticated(files: Files, { answered = Object.keys(files), sums = true } = {}): AuthenticatedRelease {
   const digests = new Map(Object.entries(files).map(([name, text]) => [filenameOf(name), sha256(Buffer.from(text))]))
   const text = Buffer.from(JSON.stringify([...digests]))
@@ -72,19 +72,19 @@ function authenticated(files: Files, { answered = Object.keys(files), sums = tru
   }
 }
 
-/** An unsigned answer whose SHA256SUMS has a signature file beside it. */
-function withSignature(answer: AuthenticatedRelease, text: string): AuthenticatedRelease {
-  const packages = answer.packages.map((each): AuthenticatedPackage => {
+/** Adds a signature file to the SHA256SUMS of an unsigned response. */
+function withSignature(response: AuthenticatedRelease, text: string): AuthenticatedRelease {
+  const packages = response.packages.map((each): AuthenticatedPackage => {
     if (each.authentication.rule !== 'unsigned-checksums') return each
     return { ...each, authentication: { ...each.authentication, signature: sha256(Buffer.from(text)) } }
   })
-  return { ...answer, packages }
+  return { ...response, packages }
 }
 
-function candidate(answer: AuthenticatedRelease, previous?: Release, fields: Partial<Candidate> = {}): Candidate {
+function candidate(response: AuthenticatedRelease, previous?: Release, fields: Partial<Candidate> = {}): Candidate {
   const cached: CachedVersion = { release: previous, frozen: undefined, archives: new Map() }
   const listed = { version: v1, spelling: 'v1.0', protocols: [], platforms: [] }
-  return { id: widgetV1, listed, offered: answer, cached, missing: [], at: AT, ...fields }
+  return { id: widgetV1, listed, offered: response, cached, missing: [], at: AT, ...fields }
 }
 
 /** The error for the first known file that a candidate changes. */
@@ -103,8 +103,8 @@ function digestsOf(release: Release): Record<string, string> {
 
 const first = adopt({ linux_amd64: 'a', manifest: 'm' })
 
-describe('the first answer', () => {
-  it('becomes generation 1, with every line of SHA256SUMS and the document as given', () => {
+describe('the first response for a release', () => {
+  it("a new release record is generation 1, with every SHA256SUMS entry and the origin's metadata", () => {
     const { release, evidence } = createRelease(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' })))
     expect(release).toMatchObject({
       address: 'registry.example.test/acme/widget',
@@ -117,7 +117,7 @@ describe('the first answer', () => {
     })
     expect(release.files.map(({ filename }) => filename)).toEqual([filenameOf('linux_amd64'), filenameOf('manifest')])
     expect(Release.parse(JSON.parse(JSON.stringify(release)))).toEqual(release)
-    // SHA256SUMS, and what is large and the same in every document.
+    // The blobs are SHA256SUMS and the large fields that all platforms share.
     const { signingKeys, packages, document } = release.platforms.linux_amd64 ?? {}
     expect(document).not.toHaveProperty('signing_keys')
     expect(document).not.toHaveProperty('packages')
@@ -128,16 +128,16 @@ describe('the first answer', () => {
     expect(evidence.size).toBe(3)
   })
 
-  it('is complete unless a platform that was asked for is missing', () => {
-    const answer = authenticated({ linux_amd64: 'a' })
-    const release = (missing: string[]) => createRelease(candidate(answer, undefined, { missing })).release
+  it('a release record is complete unless a requested platform is missing', () => {
+    const response = authenticated({ linux_amd64: 'a' })
+    const release = (missing: string[]) => createRelease(candidate(response, undefined, { missing })).release
     expect(release([]).complete).toBe(true)
     expect(release(['darwin_arm64']).complete).toBe(false)
   })
 })
 
-describe('a later answer', () => {
-  it('may add platforms; the generation stays the same', () => {
+describe('later responses for a release', () => {
+  it('a release can gain platforms without starting a new generation', () => {
     const grown = createRelease(
       candidate(authenticated({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }), first, { at: LATER }),
     ).release
@@ -147,13 +147,13 @@ describe('a later answer', () => {
     expect(isSameRelease(first, grown)).toBe(false)
   })
 
-  it('that says the same changes nothing', () => {
+  it('an identical origin response leaves the release record unchanged', () => {
     const again = createRelease(candidate(authenticated({ linux_amd64: 'a', manifest: 'm' }), first, { at: LATER }))
     expect(isSameRelease(first, again.release)).toBe(true)
     expect(isSameRelease(undefined, first)).toBe(false)
   })
 
-  it('with other bytes is a change that names both digests, and would start a new generation', () => {
+  it('a changed archive digest is reported with both digests, and starts a new release generation', () => {
     const change = candidate(authenticated({ linux_amd64: 'b' }), first)
     expect(findChange(change)).toMatchObject({
       code: 'RELEASE_CHANGED',
@@ -170,13 +170,13 @@ describe('a later answer', () => {
     expect(digestsOf(release)).toEqual({ [filenameOf('linux_amd64')]: sha256(Buffer.from('b')) })
   })
 
-  it('whose SHA256SUMS drops a file is a change', () => {
+  it('a file that disappears from SHA256SUMS counts as a changed release', () => {
     const change = findChange(candidate(authenticated({ linux_amd64: 'a' }), first))
     expect(change?.fields).toMatchObject({ filename: filenameOf('manifest'), offered: 'not listed' })
     expect(change?.message).toContain('not listed')
   })
 
-  it('without one of several SHA256SUMS says nothing about its files', () => {
+  it('a file that is missing from a partial origin response does not count as a changed release', () => {
     const error = new MirrorError('UPSTREAM_TIMEOUT', 'no answer', {})
     const partial = { ...authenticated({ linux_amd64: 'a' }), unanswered: [{ platform: parsePlatform('x_y'), error }] }
     expect(findChange(candidate(partial, first))).toBeUndefined()
@@ -185,7 +185,7 @@ describe('a later answer', () => {
     expect(findChange(candidate(refused, first))).toBeUndefined()
   })
 
-  it('without SHA256SUMS says nothing about other files, which is no change', () => {
+  it('without SHA256SUMS, a response for only some platforms does not count as a changed release', () => {
     const without = { sums: false }
     const linux = adopt({ linux_amd64: 'a' }, undefined, without)
     expect(findChange(candidate(authenticated({ darwin_arm64: 'b' }, without), linux))).toBeUndefined()
@@ -194,12 +194,15 @@ describe('a later answer', () => {
     expect(Object.keys(both.platforms)).toEqual(['linux_amd64', 'darwin_arm64'])
   })
 
-  it('that lacks documents of known platforms leaves the release complete', () => {
-    const answer = authenticated({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }, { answered: ['linux_amd64'] })
+  it('a release stays complete if a later response lacks the metadata of a recorded platform', () => {
+    const response = authenticated(
+      { linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' },
+      { answered: ['linux_amd64'] },
+    )
     const missing = ['darwin_arm64']
-    expect(createRelease(candidate(answer, first, { missing })).release.complete).toBe(false)
+    expect(createRelease(candidate(response, first, { missing })).release.complete).toBe(false)
     const whole = adopt({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' })
-    expect(createRelease(candidate(answer, whole, { missing })).release).toEqual({ ...whole, recordedAt: AT })
+    expect(createRelease(candidate(response, whole, { missing })).release).toEqual({ ...whole, recordedAt: AT })
     // But not if it is another generation, which knows nothing of the old platforms.
     const changed = authenticated({ linux_amd64: 'x', darwin_arm64: 'y' }, { answered: ['linux_amd64'] })
     expect(createRelease(candidate(changed, whole, { missing })).release).toMatchObject({
@@ -208,7 +211,7 @@ describe('a later answer', () => {
     })
   })
 
-  it('replaces checksums, and remembers the old ones for clients that may still ask for them', () => {
+  it('a release record keeps up to 32 outdated checksum files for clients that still request them', () => {
     const sums = (release: Release | undefined) => [...allChecksums(release ?? first)]
     expect(first).not.toHaveProperty('outdatedChecksums')
     const grown = adopt({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }, first)
@@ -223,7 +226,7 @@ describe('a later answer', () => {
     expect(release.outdatedChecksums).not.toContain(sums(first)[0])
   })
 
-  it('without a signature keeps the known one, if the checksums are the same', () => {
+  it('a recorded signature file is kept if a later response lacks it but has the same checksums', () => {
     const signed = withSignature(authenticated({ linux_amd64: 'a' }), 'S')
     const { release } = createRelease(candidate(signed))
     const again = createRelease(candidate(authenticated({ linux_amd64: 'a' }), release)).release
@@ -234,10 +237,10 @@ describe('a later answer', () => {
     expect(renewed.platforms.linux_amd64?.authentication).toMatchObject({ signature: sha256(Buffer.from('T')) })
   })
 
-  it('confirms a record if it says nothing new; links and a missing signature do not count', () => {
-    const answer = withSignature(authenticated({ linux_amd64: 'a' }), 'S')
-    const record = createRelease(candidate(answer)).release.platforms.linux_amd64
-    const [same] = answer.packages
+  it('a package matches its record despite a new URL or missing signature, but not with new keys', () => {
+    const response = withSignature(authenticated({ linux_amd64: 'a' }), 'S')
+    const record = createRelease(candidate(response)).release.platforms.linux_amd64
+    const [same] = response.packages
     if (same === undefined) throw new Error('no package')
     const change = (published: Partial<typeof same.published>) => ({
       ...same,
@@ -257,7 +260,7 @@ describe('a later answer', () => {
     expect(isSameEvidence(undefined, same)).toBe(false)
   })
 
-  it('that contradicts a cached archive is a change, even if the release record was lost', () => {
+  it('a digest that contradicts a cached archive counts as a change, even without the release record', () => {
     const cached: CachedVersion = {
       release: undefined,
       frozen: { format: 1, generation: 1, pinnedAt: AT },
@@ -290,27 +293,27 @@ const names = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_386', 'man
 const files = fc
   .dictionary(fc.constantFrom(...names), fc.constantFrom('a', 'b'), { minKeys: 1 })
   .filter((each) => Object.keys(each).some((name) => name !== 'manifest'))
-const answers = fc.record({ files, answered: fc.subarray(names), sums: fc.boolean() })
+const responses = fc.record({ files, answered: fc.subarray(names), sums: fc.boolean() })
 
-describe('any sequence of answers', () => {
-  it('accepting the same answer twice changes nothing', () => {
+describe('any sequence of responses', () => {
+  it('merging the same origin response twice does not change the release record', () => {
     fc.assert(
-      fc.property(answers, fc.option(answers, { nil: undefined }), (answer, before) => {
+      fc.property(responses, fc.option(responses, { nil: undefined }), (response, before) => {
         const previous = before && adopt(before.files, undefined, before)
-        const once = adopt(answer.files, previous, answer)
-        const twice = createRelease(candidate(authenticated(answer.files, answer), once, { at: LATER })).release
-        expect(findChange(candidate(authenticated(answer.files, answer), once))).toBeUndefined()
+        const once = adopt(response.files, previous, response)
+        const twice = createRelease(candidate(authenticated(response.files, response), once, { at: LATER })).release
+        expect(findChange(candidate(authenticated(response.files, response), once))).toBeUndefined()
         expect(isSameRelease(once, twice)).toBe(true)
       }),
     )
   })
 
-  it('no known file changes or disappears within a generation', () => {
+  it('no recorded file changes or disappears within a generation of a release', () => {
     fc.assert(
-      fc.property(fc.array(answers, { minLength: 1, maxLength: 8 }), (history) => {
+      fc.property(fc.array(responses, { minLength: 1, maxLength: 8 }), (history) => {
         let release: Release | undefined
-        for (const answer of history) {
-          const next = candidate(authenticated(answer.files, answer), release)
+        for (const response of history) {
+          const next = candidate(authenticated(response.files, response), release)
           const changed = findChange(next)
           const adopted = createRelease(next).release
           expect(adopted.generation).toBe((release?.generation ?? 0) + (changed || release === undefined ? 1 : 0))
@@ -327,9 +330,9 @@ describe('any sequence of answers', () => {
     )
   })
 
-  it('a frozen release keeps every digest', () => {
+  it('a frozen release keeps every digest, whatever the origin sends later', () => {
     fc.assert(
-      fc.property(answers, fc.array(answers, { maxLength: 8 }), (start, offers) => {
+      fc.property(responses, fc.array(responses, { maxLength: 8 }), (start, offers) => {
         let release = adopt(start.files, undefined, start)
         const known = new Map(Object.entries(digestsOf(release)))
         for (const offer of offers) {

@@ -25,13 +25,13 @@ async function getPublished({ releases }: TestParts, platform = linux) {
   return (await releases.getPackage({ ...widgetV1, platform }, newCall())).value.published
 }
 
-/** As the first archive of a version does. */
-async function pin({ cachedProviders, clock }: TestParts): Promise<void> {
+/** Freezes the version, as caching its first archive does. */
+async function freeze({ cachedProviders, clock }: TestParts): Promise<void> {
   const pinnedAt = new Date(clock.now()).toISOString()
   await writeTo(cachedProviders).saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
 }
 
-/** A version that has been asked for once. */
+/** Publishes a version, and requests it once. */
 async function known(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
   const parts = createParts(options)
   await parts.upstream.publish('1.0.0')
@@ -41,11 +41,11 @@ async function known(options: Parameters<typeof createParts>[0] = {}): Promise<T
 }
 
 describe('a version that is requested for the first time', () => {
-  it('is fetched completely, once for all callers, and recorded with its evidence', async () => {
+  it('a new release is fetched once for concurrent callers, and recorded with its checksums', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
-    const answers = await Promise.all([get(parts), get(parts)])
-    expect(answers.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced'])
+    const results = await Promise.all([get(parts), get(parts)])
+    expect(results.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced'])
     expect(parts.upstream.asked).toEqual(['versions', ALL])
     const { release } = await parts.cachedProviders.find(widgetV1)
     expect(Object.keys(release?.platforms ?? {})).toEqual([...PLATFORMS])
@@ -56,7 +56,7 @@ describe('a version that is requested for the first time', () => {
     expect(parts.observed).toEqual(PLATFORMS.map(() => 'judged unsigned-checksums'))
   })
 
-  it('is used while it is fresh, by the next process too', async () => {
+  it('a release is cached until it expires, and is served stale in an outage after a restart', async () => {
     const parts = await known()
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
     parts.clock.advance(freshness.freshForMs - 1)
@@ -70,14 +70,14 @@ describe('a version that is requested for the first time', () => {
     expect(await get(createParts({ ...parts }))).toMatchObject({ outcome: 'stale', value: { release: {} } })
   })
 
-  it('that the origin does not have is not found, and nothing is recorded', async () => {
+  it('a version that the origin lacks fails with VERSION_NOT_FOUND, and is not recorded', async () => {
     const parts = createParts()
     await parts.upstream.publish('2.0.0')
     expect(await failureOf(get(parts))).toMatchObject({ code: 'VERSION_NOT_FOUND' })
     expect(await parts.records.children([])).toEqual([])
   })
 
-  it('is an outage while the origin is down, and requested again by the next client', async () => {
+  it('an uncached release fails during an outage, and is fetched by the next request', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     parts.upstream.beforeRelease = () => {
@@ -88,7 +88,7 @@ describe('a version that is requested for the first time', () => {
     expect(await get(parts)).toMatchObject({ outcome: 'miss' })
   })
 
-  it('a caller that cannot wait gets a timeout; the work continues, and the next one gets the release', async () => {
+  it('a release fetch continues after its caller times out, and the next caller gets a hit', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     const gate = Promise.withResolvers<void>()
@@ -100,7 +100,7 @@ describe('a version that is requested for the first time', () => {
     expect(parts.upstream.count('release')).toBe(1)
   })
 
-  it('that cannot be authenticated is refused with the reason, and nothing is recorded', async () => {
+  it('an unsigned release is rejected and not recorded if signatures are required', async () => {
     const parts = createParts({ signatures: 'required' })
     await parts.upstream.publish('1.0.0')
     expect(await failureOf(get(parts))).toMatchObject({ code: 'SIGNATURE_REQUIRED' })
@@ -110,9 +110,9 @@ describe('a version that is requested for the first time', () => {
 })
 
 describe('a frozen and complete release', () => {
-  it('is served at once even if the origin hangs, and checked in the background with one document', async () => {
+  it('a frozen release is served immediately, and revalidated in the background using one platform', async () => {
     const parts = await known()
-    await pin(parts)
+    await freeze(parts)
     parts.clock.advance(freshness.freshForMs)
     const gate = Promise.withResolvers<void>()
     parts.upstream.beforeRelease = () => gate.promise
@@ -126,9 +126,9 @@ describe('a frozen and complete release', () => {
     expect(parts.upstream.asked.length).toBe(2)
   })
 
-  it('grows when the list names another platform', async () => {
+  it('a frozen release gains a platform that is added to the version list', async () => {
     const parts = await known()
-    await pin(parts)
+    await freeze(parts)
     parts.clock.advance(freshness.freshForMs)
     await parts.upstream.publish('1.0.0', { platforms: [...PLATFORMS, 'windows_amd64'] })
     await get(parts)
@@ -139,9 +139,9 @@ describe('a frozen and complete release', () => {
     expect(parts.observed).not.toContain('changed')
   })
 
-  it('grows when only SHA256SUMS names another platform', async () => {
+  it('a frozen release gains a platform that is added only to SHA256SUMS', async () => {
     const parts = await known()
-    await pin(parts)
+    await freeze(parts)
     parts.clock.advance(freshness.freshForMs)
     await parts.upstream.publish('1.0.0', { platforms: [...PLATFORMS, 'windows_amd64'], listed: PLATFORMS })
     await get(parts)
@@ -151,28 +151,31 @@ describe('a frozen and complete release', () => {
     expect(release?.platforms).toHaveProperty('windows_amd64')
   })
 
-  it('stays as it was if the origin replaces it; each check reports the change once, with both digests', async () => {
+  it('a frozen release is kept if the origin republishes it, and each check reports both digests', async () => {
     const parts = await known()
-    await pin(parts)
-    const held = parts.upstream.digest('1.0.0', 'linux_amd64')
+    await freeze(parts)
+    const cachedDigest = parts.upstream.digest('1.0.0', 'linux_amd64')
     await parts.upstream.publish('1.0.0', { generation: 2 })
     const offered = parts.upstream.digest('1.0.0', 'linux_amd64')
     for (const checks of [1, 2]) {
       parts.clock.advance(freshness.freshForMs)
       await get(parts)
       await parts.releases.idle()
-      expect((await get(parts)).value.release.platforms.linux_amd64?.digest).toBe(held)
+      expect((await get(parts)).value.release.platforms.linux_amd64?.digest).toBe(cachedDigest)
       expect(parts.observed.filter((each) => each === 'changed').length).toBe(checks)
       const reports = parts.lines.filter(({ msg }) => msg === 'an origin changed a release')
       expect(reports.length).toBe(checks)
-      expect(reports[0]).toMatchObject({ adopted: false, err: { code: 'RELEASE_CHANGED', held, offered } })
+      expect(reports[0]).toMatchObject({
+        adopted: false,
+        err: { code: 'RELEASE_CHANGED', held: cachedDigest, offered },
+      })
     }
     expect((await parts.cachedProviders.find(widgetV1)).release?.generation).toBe(1)
   })
 
-  it('is served while the origin is down, and after the version was withdrawn', async () => {
+  it('a frozen release is still served after it is withdrawn, and while the origin is down', async () => {
     const parts = await known()
-    await pin(parts)
+    await freeze(parts)
     parts.upstream.withdraw('1.0.0')
     await parts.upstream.publish('2.0.0')
     parts.clock.advance(freshness.freshForMs)
@@ -188,9 +191,9 @@ describe('a frozen and complete release', () => {
     expect(await get(parts)).toMatchObject({ outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } })
   })
 
-  it('is refreshed with all documents, because one would not bring new links', async () => {
+  it('refreshing a frozen release fetches the metadata of all platforms, to get new download URLs', async () => {
     const parts = await known()
-    await pin(parts)
+    await freeze(parts)
     await parts.upstream.publish('1.0.0', { link: '?signature=new' })
     await parts.releases.refresh(widgetV1, newCall())
     expect(parts.upstream.asked).toEqual([ALL])
@@ -198,8 +201,8 @@ describe('a frozen and complete release', () => {
   })
 })
 
-describe('a release that is not pinned', () => {
-  it('and changed at the origin is adopted as the next generation, and reported', async () => {
+describe('a release that is not frozen', () => {
+  it('a republished release is accepted and reported if none of its archives was cached yet', async () => {
     const parts = await known()
     await parts.upstream.publish('1.0.0', { generation: 2 })
     parts.clock.advance(freshness.freshForMs)
@@ -213,7 +216,7 @@ describe('a release that is not pinned', () => {
     expect(parts.lines.find(({ msg }) => msg === 'an origin changed a release')).toMatchObject({ adopted: true })
   })
 
-  it('is served stale after the grace while the origin hangs', async () => {
+  it('an unfrozen release is served stale after the grace period if the origin hangs', async () => {
     const parts = await known()
     parts.clock.advance(freshness.freshForMs)
     const gate = Promise.withResolvers<void>()
@@ -224,7 +227,7 @@ describe('a release that is not pinned', () => {
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
   })
 
-  it('is served stale at once after a failure, until the back-off has passed', async () => {
+  it('after a failed check, a release is served stale without origin requests during the backoff', async () => {
     const parts = await known()
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.beforeRelease = () => {
@@ -233,7 +236,7 @@ describe('a release that is not pinned', () => {
     const stale = { outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } }
     expect(await get(parts)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs })
     parts.clock.advance(freshness.backOffMs - 1)
-    // Not the failure is what counts, but when it was last confirmed.
+    // The age counts from the last confirmation, not from the failure.
     expect(await get(parts)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs + freshness.backOffMs - 1 })
     expect(parts.upstream.count('release')).toBe(1)
     parts.clock.advance(1)
@@ -241,7 +244,7 @@ describe('a release that is not pinned', () => {
     expect(parts.upstream.count('release')).toBe(2)
   })
 
-  it('a clock that is set back keeps nothing fresh', async () => {
+  it('a cached release expires when the clock is set back', async () => {
     const parts = await known()
     parts.clock.advance(-86_400_000)
     await get(parts)
@@ -249,8 +252,8 @@ describe('a release that is not pinned', () => {
   })
 })
 
-describe('a release with a platform that is not there', () => {
-  it('by the word of the origin, it is left out, told as absent, and asked again soon', async () => {
+describe('a release with a missing platform', () => {
+  it('a platform that returns 404 is omitted from the release, and fetched again when the 404 expires', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     parts.upstream.platformFaults.set('darwin_arm64', 'absent')
@@ -269,7 +272,7 @@ describe('a release with a platform that is not there', () => {
     expect((await get(parts)).value.release).toMatchObject({ complete: true, platforms: { darwin_arm64: {} } })
   })
 
-  it('an outage that follows is not told as that absence', async () => {
+  it('an expired 404 for one platform is not served during a later outage', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     parts.upstream.platformFaults.set('darwin_arm64', 'absent')
@@ -282,7 +285,7 @@ describe('a release with a platform that is not there', () => {
     expect((await getPublished(parts, linux)).digest).toBe(parts.upstream.digest('1.0.0', 'linux_amd64'))
   })
 
-  it('nor is it, where the origin had no platform at all', async () => {
+  it('expired 404s for all platforms are not served while the origin is down or slow', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     for (const platform of PLATFORMS) parts.upstream.platformFaults.set(platform, 'absent')
@@ -294,13 +297,13 @@ describe('a release with a platform that is not there', () => {
     parts.clock.advance(freshness.notFoundForMs)
     expect(await failureOf(get(parts))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
     expect(await parts.records.children([])).toEqual([])
-    // Nor is it told instead while the origin takes its time.
+    // The empty release is not served while the origin is slow either.
     parts.upstream.platformFaults.clear()
     parts.upstream.beforeRelease = () => new Promise((resolve) => setTimeout(resolve, 3 * freshness.graceMs))
     expect((await get(parts)).value.release.complete).toBe(true)
   })
 
-  it('without an answer, one that the checksums name is inferred, and asked for when it is wanted', async () => {
+  it('a platform whose metadata request fails is inferred from SHA256SUMS, and fetched on demand', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0')
     parts.upstream.platformFaults.set('darwin_arm64', outage())
@@ -314,7 +317,7 @@ describe('a release with a platform that is not there', () => {
     expect(await getPublished(parts, darwin)).toMatchObject({ digest })
   })
 
-  it('without an answer nor checksums it stays open, and every request asks again', async () => {
+  it('without SHA256SUMS, a platform whose metadata request fails is retried on every request', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { sums: false })
     const down = outage()
@@ -324,7 +327,7 @@ describe('a release with a platform that is not there', () => {
     expect(parts.upstream.count('release')).toBe(2)
   })
 
-  it('a release that cannot be told without the answer is waited for longer than the grace', async () => {
+  it("a request waits beyond the grace period if the cached release lacks a platform's digest", async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { sums: false })
     parts.upstream.platformFaults.set('darwin_arm64', outage())
@@ -336,7 +339,7 @@ describe('a release with a platform that is not there', () => {
     expect((await get(parts)).value.unanswered).toBeUndefined()
   })
 
-  it('a platform that is known stays known, and the release complete, when its document does not come', async () => {
+  it('a recorded platform stays in its release if its metadata later fails or returns 404', async () => {
     const parts = await known()
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.platformFaults.set('darwin_arm64', outage())
@@ -346,15 +349,15 @@ describe('a release with a platform that is not there', () => {
     expect([value.inferred.size, value.problems.size, value.release.complete]).toEqual([0, 0, true])
   })
 
-  it('one that nobody ever published is told as such', async () => {
+  it('a platform that was never published fails with PLATFORM_NOT_FOUND', async () => {
     const parts = await known()
     const plan9 = parsePlatform('plan9_amd64')
     expect(await failureOf(getPublished(parts, plan9))).toMatchObject({ code: 'PLATFORM_NOT_FOUND' })
   })
 })
 
-describe('parts that look like two generations', () => {
-  /** The documents of one generation beside the checksums of another, `times` times. */
+describe('inconsistent metadata and checksums', () => {
+  /** Serves the metadata of one generation with the checksums of another, `times` times. */
   function mix({ upstream }: TestParts, times: number): void {
     let left = times
     upstream.claim = (claim) => {
@@ -366,7 +369,7 @@ describe('parts that look like two generations', () => {
     }
   }
 
-  it('are asked for again, and the origin may settle in the meantime', async () => {
+  it('metadata that contradicts SHA256SUMS is fetched again, and accepted once both agree', async () => {
     const parts = createParts()
     await parts.upstream.publish('0.9.0')
     await parts.upstream.publish('1.0.0')
@@ -375,7 +378,7 @@ describe('parts that look like two generations', () => {
     expect(parts.upstream.count('release')).toBe(3)
   })
 
-  it('are asked for three times at most, and then refused', async () => {
+  it('metadata that keeps contradicting SHA256SUMS is rejected after three attempts', async () => {
     const parts = createParts()
     await parts.upstream.publish('0.9.0')
     await parts.upstream.publish('1.0.0')
@@ -386,7 +389,7 @@ describe('parts that look like two generations', () => {
 })
 
 describe('a provider that was signed once', () => {
-  it('is not accepted unsigned again, not even for another version, nor by the next process', async () => {
+  it('once a provider has a signed release, its unsigned versions are rejected, also after a restart', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { key })
     await get(parts)
@@ -402,7 +405,7 @@ describe('a provider that was signed once', () => {
     }
   })
 
-  it('is still served as signed when the origin drops the key of the same version', async () => {
+  it('a signed release is still served as signed after the origin removes its signature', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { key })
     await get(parts)
@@ -415,7 +418,7 @@ describe('a provider that was signed once', () => {
     })
   })
 
-  it('the trust is on disk before the release: a crash in between forgets no signature', async () => {
+  it('the record that a provider is signed is written before its release, for crash safety', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { key })
     const order: string[] = []
@@ -439,8 +442,8 @@ class FillingBlobStore extends MemoryBlobStore {
   }
 }
 
-describe('on a full disk', () => {
-  it('documents are answered all the same, archives are not let in, and all is well when there is space', async () => {
+describe('a full disk', () => {
+  it('on a full disk, metadata is still served, but archives fail until there is space again', async () => {
     const blobs = new FillingBlobStore()
     const parts = createParts({ blobs })
     await parts.upstream.publish('1.0.0')
@@ -449,15 +452,15 @@ describe('on a full disk', () => {
     expect((await get(parts)).value.release.complete).toBe(true)
     expect((await parts.cachedProviders.find(widgetV1)).release).toBeUndefined()
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
-    const enter = () => parts.archives.open({ ...widgetV1, platform: linux }, newCall())
-    expect(await failureOf(enter())).toMatchObject({ code: 'STORAGE_FULL' })
+    const openArchive = () => parts.archives.open({ ...widgetV1, platform: linux }, newCall())
+    expect(await failureOf(openArchive())).toMatchObject({ code: 'STORAGE_FULL' })
     blobs.full = false
     await get(parts)
-    expect((await enter()).value.digest).toBe(digest)
+    expect((await openArchive()).value.digest).toBe(digest)
     expect((await parts.cachedProviders.find(widgetV1)).release?.complete).toBe(true)
   })
 
-  it('a platform that could not be recorded beside those that were is not taken for a changed release', async () => {
+  it('a new platform that cannot be recorded fails with STORAGE_FULL, not as a changed release', async () => {
     const blobs = new FillingBlobStore()
     const parts = createParts({ blobs })
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
@@ -465,13 +468,13 @@ describe('on a full disk', () => {
     await parts.upstream.publish('1.0.0')
     blobs.full = true
     parts.clock.advance(freshness.freshForMs)
-    const entering = parts.archives.open({ ...widgetV1, platform: darwin }, newCall())
-    expect(await failureOf(entering)).toMatchObject({ code: 'STORAGE_FULL' })
+    const opening = parts.archives.open({ ...widgetV1, platform: darwin }, newCall())
+    expect(await failureOf(opening)).toMatchObject({ code: 'STORAGE_FULL' })
   })
 })
 
-describe('sealed', () => {
-  it('serves what is cached and sends no request', async () => {
+describe('a sealed mirror', () => {
+  it('a sealed mirror serves cached releases, and never contacts the origin', async () => {
     const before = await known()
     const sealed = createParts({ ...before, upstreamFor: () => undefined })
     before.clock.advance(365 * 86_400_000)
@@ -482,7 +485,7 @@ describe('sealed', () => {
   })
 })
 
-it('running work ends when the process stops', async () => {
+it('a running release fetch is aborted at shutdown', async () => {
   const parts = createParts()
   await parts.upstream.publish('1.0.0')
   parts.upstream.beforeRelease = (_, signal) => hang(signal)
@@ -497,7 +500,7 @@ describe('a release with many platforms', () => {
   const many = ['darwin_amd64', 'darwin_arm64', 'linux_386', 'linux_amd64', 'linux_arm64', 'windows_amd64']
   const windows = parsePlatform('windows_amd64')
 
-  it('is known from one document and SHA256SUMS; the other documents come later', async () => {
+  it("a release with many platforms is served from one platform's metadata, and completed later", async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { platforms: many })
     const gate = Promise.withResolvers<void>()
@@ -517,7 +520,7 @@ describe('a release with many platforms', () => {
     expect(parts.lines.filter(({ level }) => level === 'warn')).toEqual([])
   })
 
-  it('needs one more document for the archive of another platform', async () => {
+  it('requesting another platform of a partly fetched release costs one metadata request', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { platforms: many })
     parts.upstream.beforeRelease = ({ platforms }, signal) => (platforms.length > 1 ? hang(signal) : undefined)
@@ -528,7 +531,7 @@ describe('a release with many platforms', () => {
     parts.shutdown.abort()
   })
 
-  it('needs no more documents for an archive if the others are on their way', async () => {
+  it('a request for another platform joins the running background fetch of metadata', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { platforms: many })
     const gate = Promise.withResolvers<void>()
@@ -541,7 +544,7 @@ describe('a release with many platforms', () => {
     expect(parts.upstream.count('release')).toBe(2)
   })
 
-  it('does not depend on a single document that hangs', async () => {
+  it('a release is fetched through another platform if the first metadata request hangs', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { platforms: many })
     parts.upstream.beforeRelease = ({ platforms }, signal) =>
@@ -552,7 +555,7 @@ describe('a release with many platforms', () => {
     parts.shutdown.abort()
   })
 
-  it('is fetched as a whole if SHA256SUMS does not name every platform', async () => {
+  it('the metadata of all platforms is fetched if SHA256SUMS omits a listed platform', async () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { platforms: many, listed: [...many, 'plan9_amd64'] })
     const { value } = await get(parts)

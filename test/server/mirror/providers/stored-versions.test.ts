@@ -6,7 +6,7 @@ import { cpuMs } from '../../../terraform/protocol/only-mirror-errors.ts'
 
 const source = { host: 'reg.example.test', upstreamUrl: 'https://reg.example.test/v1/providers/acme/widget/versions' }
 
-it('a list comes back from the cache as it was read, whatever the origin listed', () => {
+it('any parsed version list survives a round trip through the cache unchanged', () => {
   const entry = fc.oneof(
     fc.jsonValue(),
     fc.record({
@@ -23,11 +23,11 @@ it('a list comes back from the cache as it was read, whatever the origin listed'
   )
 })
 
-it('anything else is no list, and does not throw', () => {
+it('parsing arbitrary JSON as a cached version list returns undefined, and does not throw', () => {
   fc.assert(fc.property(fc.jsonValue(), (stored) => parseStoredVersions(stored) === undefined))
 })
 
-it('a megabyte takes no longer', () => {
+it('a cached list of 45,000 versions is parsed in under two seconds of CPU time', () => {
   const versions = Array.from({ length: 45_000 }, (_, n) => ({ version: `0.${n}.0` }))
   const list = parseProviderVersions({ versions }, source)
   expect(cpuMs(() => parseStoredVersions(list))).toBeLessThan(2_000)

@@ -7,10 +7,10 @@ import { everything } from '../parts-fixture.ts'
 const address = parseRepositoryAddress('git.example.test', 'acme/net')
 const request = { body: Buffer.from('want 1234'), protocol: 'version=2', signal: new AbortController().signal }
 
-/** Repositories with one cached copy, which answers as told. */
-function createRepositories(answer: () => AsyncIterable<Uint8Array>): Repositories {
+/** A service with one cached repository, whose responses come from `respond`. */
+function createRepositories(respond: () => AsyncIterable<Uint8Array>): Repositories {
   const parts = {
-    copies: { has: async () => true, answer: async () => answer() },
+    copies: { has: async () => true, answer: async () => respond() },
     space: { use: (_: unknown, work: () => unknown) => work() },
     source: { isLive: false },
     isAllowed: () => true,
@@ -18,27 +18,27 @@ function createRepositories(answer: () => AsyncIterable<Uint8Array>): Repositori
   return new Repositories(parts as unknown as RepositoryParts)
 }
 
-it('clients that stop reading their packs keep nobody else waiting', async () => {
+it('git clients that stop reading their packs do not block other clients', async () => {
   const repositories = createRepositories(async function* () {
     yield Buffer.from('000dpackfile\n')
     yield Buffer.from('0011\x01PACK12345678')
   })
   const stopped = Promise.withResolvers<void>()
   const stuck = Array.from({ length: 20 }, () =>
-    repositories.answer(everything, address, request, async (pieces) => {
-      for await (const piece of pieces) if (piece.includes(1)) await stopped.promise
+    repositories.answer(everything, address, request, async (chunks) => {
+      for await (const chunk of chunks) if (chunk.includes(1)) await stopped.promise
     }),
   )
   const read: string[] = []
-  await repositories.answer(everything, address, request, async (pieces) => {
-    for await (const piece of pieces) read.push(String(piece))
+  await repositories.answer(everything, address, request, async (chunks) => {
+    for await (const chunk of chunks) read.push(String(chunk))
   })
   expect(read).toEqual(['000dpackfile\n', '0011\x01PACK12345678'])
   stopped.resolve()
   await Promise.all(stuck)
 })
 
-it('makes no more than eight packs at the same time', async () => {
+it('at most eight git packs are built concurrently', async () => {
   const made = Promise.withResolvers<void>()
   let making = 0
   const repositories = createRepositories(async function* () {
@@ -46,14 +46,14 @@ it('makes no more than eight packs at the same time', async () => {
     await made.promise
     yield Buffer.from('PACK')
   })
-  const answers = Array.from({ length: 20 }, () =>
-    repositories.answer(everything, address, request, async (pieces) => {
-      for await (const _ of pieces);
+  const responses = Array.from({ length: 20 }, () =>
+    repositories.answer(everything, address, request, async (chunks) => {
+      for await (const _ of chunks);
     }),
   )
   await expect.poll(() => making).toBe(8)
   made.resolve()
-  await Promise.all(answers)
+  await Promise.all(responses)
   expect(making).toBe(20)
 })
 
@@ -61,7 +61,7 @@ it.each([
   ['packs', 32, request],
   ['lists of refs', 16, { ...request, body: undefined }],
 ])(
-  'slow clients of %s keep at most %i runs of git, and the others wait and then get OVERLOADED',
+  'slow readers of %s occupy at most %i git processes, and further clients time out with OVERLOADED',
   async (_, limit, sent) => {
     vi.useFakeTimers()
     onTestFinished(() => void vi.useRealTimers())
@@ -72,8 +72,8 @@ it.each([
     })
     const stopped = Promise.withResolvers<void>()
     const readSlowly = () =>
-      repositories.answer(everything, address, sent, async (pieces) => {
-        for await (const _ of pieces) await stopped.promise
+      repositories.answer(everything, address, sent, async (chunks) => {
+        for await (const _ of chunks) await stopped.promise
       })
     const slow = Array.from({ length: limit }, readSlowly)
     const late = readSlowly().catch((error: unknown) => error)

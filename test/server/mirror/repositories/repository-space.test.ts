@@ -38,7 +38,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
   return { space, all, sums }
 }
 
-it('evicts the repository that was not used for the longest time, and tells what all of them take', async () => {
+it('evicts the least recently used git repository first, and reports the remaining disk usage', async () => {
   const { space, all, sums } = createSpace({ new: [100, 9 * DAY], old: [20, DAY], older: [3, 0] })
   await space.load()
   expect(await space.evict(7 * DAY)).toBe(3)
@@ -49,7 +49,7 @@ it('evicts the repository that was not used for the longest time, and tells what
   expect(sums).toEqual([123, 120, 100, 0])
 })
 
-it('never evicts a repository that is in use, and counts a use as one', async () => {
+it('does not evict a git repository while it is in use, and resets its idle time on access', async () => {
   const { space } = createSpace({ one: [5, 0] })
   await space.load()
   await space.use(address('one'), async () => expect(await space.evict(0)).toBe(0))
@@ -64,7 +64,7 @@ it('never evicts a pinned repository', async () => {
   expect([await space.evict(0), await space.evict(0)]).toEqual([7, 0])
 })
 
-it('evicts one repository for two calls at the same time', async () => {
+it('two concurrent evictions delete only one git repository', async () => {
   const { space, all } = createSpace({ one: [5, 0], two: [7, DAY] })
   await space.load()
   await Promise.all([space.evict(0), space.evict(0)])
