@@ -13,15 +13,15 @@ export const ARCHIVE_BYTES = 150_000_000
 
 const CLIENTS = [1, 8, 32] as const
 /** So that a single client is busy for long enough to be measured. */
-const TURNS = { 1: 4, 8: 1, 32: 1 } as const
-/** nginx needs as many as that, too; the ratio does not change with more of them. */
+const DOWNLOADS_PER_CLIENT = { 1: 4, 8: 1, 32: 1 } as const
+/** The rounds with 32 clients, for nginx too. More rounds do not change the ratio. */
 const ROUNDS_OF_32 = 3
 
 const METHOD = `Clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB over TLS 1.3. \`curl\` runs on one core, with \`-Z\` for several clients, and the server runs on the
 other core. nginx serves the same bytes with the same certificate and \`sendfile\`. The clients start together, so the mirror reads most chunks
 once for all of them.`
 
-/** How fast stored archives leave over TLS, compared with nginx. */
+/** How fast cached archives are served over TLS, compared with nginx. */
 export async function measureArchives(stage: Stage): Promise<Section> {
   await publishArchive(stage)
   await using peer = await stage.startPeer(SERVER_CPU)
@@ -38,7 +38,12 @@ export async function measureArchives(stage: Stage): Promise<Section> {
     const load = async (name: 'mirror' | 'nginx', url: string, service: Service): Promise<number> => {
       service.resetPeak()
       const before = service.cpuSeconds()
-      const { bytes, seconds } = await download(url, { ...stage, clients, turns: TURNS[clients], cpu: CLIENT_CPU })
+      const { bytes, seconds } = await download(url, {
+        ...stage,
+        clients,
+        turns: DOWNLOADS_PER_CLIENT[clients],
+        cpu: CLIENT_CPU,
+      })
       if (name === 'mirror') cpu.push((1e9 * (service.cpuSeconds() - before)) / bytes)
       if (name === 'mirror') peaks.push(service.peakMB())
       return bytes / seconds / 1e6
@@ -62,7 +67,7 @@ export async function measureArchives(stage: Stage): Promise<Section> {
   return { title: 'Cached archives', method: METHOD, rows }
 }
 
-/** Makes the archive at the origin, once. */
+/** Publishes the archive at the origin, once. */
 export async function publishArchive(stage: Stage): Promise<void> {
   await stage.publishOnce({
     provider: 'bench/archive',
@@ -72,14 +77,14 @@ export async function publishArchive(stage: Stage): Promise<void> {
   })
 }
 
-/** The bytes of a provider's archive for linux_amd64, as the origin has them. */
+/** The path of a provider's linux_amd64 archive in the origin's files. */
 export function archiveFile({ files }: Stage, provider: string): string {
   const type = provider.split('/')[1]
   const name = `terraform-provider-${type}_1.0.0_linux_amd64.zip`
   return join(files.root, 'releases', HOST, provider, '1.0.0', 'linux_amd64', name)
 }
 
-/** Has the mirror fetch the archive, and everything it says about it. */
+/** Makes the mirror cache the archive and its metadata, including `h1:`. */
 async function warmUp(stage: Stage, mirror: BenchMirror): Promise<void> {
   await download(mirror.at('bench/archive/1.0.0.json'), stage)
   await download(mirror.at(ARCHIVE), stage)

@@ -25,11 +25,11 @@ export interface MirrorSettings {
   readonly accessLog?: boolean
   /** The throttled origin instead of the fast one. */
   readonly slow?: boolean
-  /** Of archives that are being fetched; default as without a configuration. */
+  /** How uncached archives are delivered. Default: the mirror's default. */
   readonly delivery?: 'verified' | 'progressive'
   /** The cores that it may use; default all. */
   readonly cpu?: string
-  /** A data folder that exists; default a new one. */
+  /** An existing data directory. Default: a new one. */
   readonly dataDir?: string
   /** Instead of the program that `npm start` starts. */
   readonly main?: string
@@ -38,7 +38,7 @@ export interface MirrorSettings {
   readonly env?: NodeJS.ProcessEnv
 }
 
-/** A mirror as `npm start` starts it, but for its port and where it logs. */
+/** A mirror as `npm start` starts it, except for its port and log file. */
 export interface BenchMirror extends AsyncDisposable {
   readonly service: Service
   readonly url: string
@@ -56,7 +56,10 @@ function startCommand(main = 'dist/terramirror.js'): [string, ...string[]] {
   return ['env', ...variables, process.execPath, ...FLAGS, main, 'serve']
 }
 
-/** Starts it. The caller disposes of it. @throws Error with its log if it does not serve */
+/**
+ * The caller disposes of the mirror.
+ * @throws Error with its log if it does not start
+ */
 export async function startBenchMirror(parts: {
   folder: string
   certificate: CertificateFiles
@@ -111,14 +114,14 @@ export async function waitForH1(url: string, caFile: string): Promise<string> {
   throw new Error('the mirror has not computed the h1 within a minute')
 }
 
-/** The environment that a mirror needs for `loopDelay`. */
+/** The environment that a mirror needs for `readLongestEventLoopBlock`. */
 export const LOOP_DELAY_ENV = { NODE_OPTIONS: `--import=${new URL('./loop-delay.ts', import.meta.url)}` }
 
 /** The longest block since the last call, in ms. */
 export async function loopDelay({ service }: BenchMirror): Promise<number> {
-  const told = service.line(/^loop delay ([\d.]+) ms$/m)
+  const reported = service.line(/^loop delay ([\d.]+) ms$/m)
   service.child.kill('SIGUSR2')
-  const [, ms] = await told
+  const [, ms] = await reported
   return Number(ms)
 }
 

@@ -130,7 +130,10 @@ function assertMachine(names: readonly string[]): void {
   assertTools(['nginx', 'curl', ...names.flatMap((name) => SECTIONS[name]?.tools ?? [])])
 }
 
-/** As `npm start` does before it starts. @throws Error if it fails */
+/**
+ * Builds the program, as `npm start` does.
+ * @throws Error if the build fails
+ */
 function build(): void {
   const cwd = fileURLToPath(new URL('../..', import.meta.url))
   const { status } = spawnSync('npm', ['run', '--silent', 'build'], { cwd, stdio: 'inherit' })

@@ -7,7 +7,7 @@ import { ZipFile } from 'yazl'
 import { archiveFile } from './archives.ts'
 import type { Stage } from './stage.ts'
 
-/** A provider of the size of hashicorp/aws: 700 MB that pack to about 150 MB. */
+/** A provider of the size of hashicorp/aws: 700 MB, which compresses to about 150 MB. */
 export const BIG = { provider: 'bench/big', version: '1.0.0', program: 'terraform-provider-big_v1.0.0', blocks: 100 }
 /** The same with 400 MB. */
 export const MEDIUM = { ...BIG, provider: 'medium/big', blocks: 57 }
@@ -16,15 +16,15 @@ export const SMALL = { ...BIG, provider: 'acme/big', blocks: 30 }
 
 export const BLOCK_BYTES = 7_000_000
 const WORDS = 256
-/** Every so many words, as many random bytes as the last word had: it makes the whole pack as a real program does. */
+/** Every this many words, one word's length of random bytes follows, so that the data compresses like a real binary. */
 const RANDOM_EVERY = 24
 
-const made = new Map<string, Promise<string>>()
+const published = new Map<string, Promise<string>>()
 
-/** Publishes a provider once; gives the path of its archive. */
+/** Publishes a provider once, and returns the path of its archive. */
 export function publishBig(stage: Stage, big = BIG): Promise<string> {
-  const archive = made.get(big.provider) ?? makeBig(stage, big)
-  made.set(big.provider, archive)
+  const archive = published.get(big.provider) ?? makeBig(stage, big)
+  published.set(big.provider, archive)
   return archive
 }
 
@@ -39,7 +39,7 @@ async function makeBig(stage: Stage, { provider, version, program, blocks }: typ
   return archiveFile(stage, provider)
 }
 
-/** One block again and again: it is too long for a packer to see that. */
+/** Repeats one block, which is too long for the compressor to notice the repetition. */
 function* programBytes(blocks: number): Generator<Buffer> {
   const block = programBlock()
   for (let count = 0; count < blocks; count++) yield block

@@ -15,7 +15,6 @@ const METHOD = `Peak resident memory while clients download a cached archive of 
 in the rows that say "after a fetch". After a fetch, it has also loaded the code for origins and signatures, and started the thread for \`h1:\`.
 Clients share buffers only if they download the same archive.`
 
-/** How much memory many clients take. */
 export async function measureClients(stage: Stage): Promise<Section> {
   await stage.publishOnce({
     provider: 'bench/crowd',

@@ -8,8 +8,8 @@ import { atMost, below, quantity, type Row, type Section, times, told } from './
 import { type Peer, SLOW_RATE, type Stage } from './stage.ts'
 
 const SLOW_ROUNDS = 3
-const CROWD = 100
-const CROWD_ROUNDS = 3
+const CONCURRENT_CLIENTS = 100
+const CONCURRENT_ROUNDS = 3
 const FILE = `releases/${HOST}/bench/archive/1.0.0/linux_amd64/terraform-provider-archive_1.0.0_linux_amd64.zip`
 
 const WARM_UP = { provider: 'bench/warmup', version: '1.0.0' }
@@ -20,7 +20,7 @@ const METHOD = `Time until the client has the last byte of an uncached archive o
 - "Verified" is the default: clients get the first byte after the whole archive is verified. "Progressive" is \`archives.delivery: progressive\`.
 - The peer is nginx with \`proxy_cache\` and \`proxy_cache_lock\`. It stores the archive without hashing it or syncing it to disk.
 - Metadata latency is measured at ${PACE} requests per second during a progressive download.
-- The ${CROWD} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
+- The ${CONCURRENT_CLIENTS} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
 
 /** How long a client waits for an uncached archive. */
 export async function measureCold(stage: Stage): Promise<Section> {
@@ -31,8 +31,8 @@ export async function measureCold(stage: Stage): Promise<Section> {
   const rows = [
     ...(await measureFast(stage, peer)),
     ...(await measureSlow(stage)),
-    ...(await measureDocumentsMeanwhile(stage)),
-    ...(await measureCrowd(stage, peer)),
+    ...(await measureMetadataLatency(stage)),
+    ...(await measureConcurrentClients(stage, peer)),
   ]
   return { title: 'Uncached archives', method: METHOD, rows }
 }
@@ -57,7 +57,7 @@ async function measureSlow(stage: Stage): Promise<Row[]> {
   ]
 }
 
-async function measureDocumentsMeanwhile(stage: Stage): Promise<Row[]> {
+async function measureMetadataLatency(stage: Stage): Promise<Row[]> {
   const latency = async (slow: boolean): Promise<number> => {
     await using mirror = await stage.startMirror({ tls: true, delivery: 'progressive', slow })
     await warmUp(stage, mirror)
@@ -76,23 +76,23 @@ async function measureDocumentsMeanwhile(stage: Stage): Promise<Row[]> {
   ]
 }
 
-async function measureCrowd(stage: Stage, peer: Peer): Promise<Row[]> {
+async function measureConcurrentClients(stage: Stage, peer: Peer): Promise<Row[]> {
   const memory: number[] = []
   const alone: number[] = []
-  const crowd = await Rounds.run(Math.min(stage.rounds, CROWD_ROUNDS), {
+  const crowd = await Rounds.run(Math.min(stage.rounds, CONCURRENT_ROUNDS), {
     mirror: async () => {
       alone.push(await fetchByMirror(stage, { tls: false }))
-      return fetchByMirror(stage, { tls: false, clients: CROWD, onPeak: (MB) => memory.push(MB) })
+      return fetchByMirror(stage, { tls: false, clients: CONCURRENT_CLIENTS, onPeak: (MB) => memory.push(MB) })
     },
-    nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CROWD),
+    nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CONCURRENT_CLIENTS),
   })
   return [
-    atMost(`${CROWD} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
-    told(`${CROWD} clients, mirror`, quantity(crowd.spread('mirror'), 's')),
-    told(`${CROWD} clients, nginx`, quantity(crowd.spread('nginx'), 's')),
+    atMost(`${CONCURRENT_CLIENTS} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
+    told(`${CONCURRENT_CLIENTS} clients, mirror`, quantity(crowd.spread('mirror'), 's')),
+    told(`${CONCURRENT_CLIENTS} clients, nginx`, quantity(crowd.spread('nginx'), 's')),
     told(`1 client over plain HTTP, mirror`, quantity(spreadOf(alone), 's')),
-    told(`${CROWD} clients, compared with 1 client`, times(ratioOf(crowd.spread('mirror'), alone))),
-    told(`${CROWD} clients, peak memory`, quantity(spreadOf(memory), 'MB')),
+    told(`${CONCURRENT_CLIENTS} clients, compared with 1 client`, times(ratioOf(crowd.spread('mirror'), alone))),
+    told(`${CONCURRENT_CLIENTS} clients, peak memory`, quantity(spreadOf(memory), 'MB')),
   ]
 }
 
@@ -125,7 +125,7 @@ async function fetchByMirror(
   return seconds
 }
 
-/** As a mirror is that has been running for a while: its code is compiled, and nothing is being hashed. */
+/** Brings the mirror to a steady state: its code is compiled, and nothing is being hashed. */
 async function warmUp(stage: Stage, mirror: BenchMirror): Promise<void> {
   const { provider, version } = WARM_UP
   await download(mirror.at(`${provider}/${version}.json`), stage)

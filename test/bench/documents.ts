@@ -22,14 +22,14 @@ In the "logged" rows, both servers write a line to a file for each request.`
 const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
 requests without a token carry a cookie, so that they take the same path.`
 
-/** Who is asked, and what it uses for that. */
+/** The URL to request, and the process that serves it. */
 interface Candidate {
   readonly url: string
   readonly service: Service
   readonly headers?: Record<string, string>
 }
 
-/** How many documents are answered in a second, compared with nginx. */
+/** Metadata requests per second, compared with nginx. */
 export async function measureDocuments(stage: Stage): Promise<Section> {
   await publishDocuments(stage)
   await using peer = await stage.startPeer(SERVER_CPU)
@@ -41,15 +41,19 @@ export async function measureDocuments(stage: Stage): Promise<Section> {
   return { title: 'Metadata', method: METHOD, rows }
 }
 
-/** What a token adds to the cost of a document. */
+/** What a token adds to the cost of a metadata request. */
 export async function measureToken(stage: Stage): Promise<Section> {
   await publishDocuments(stage)
   const token = `tmr_${randomBytes(32).toString('base64url')}`
   const auth = { tokens: { bench: { sha256: createHash('sha256').update(token).digest('hex') } } }
   await using open = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
-  await using closed = await stage.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
-  const { rate, cpu } = await race(stage.rounds, {
-    token: { url: closed.at(VERSION), service: closed.service, headers: { Authorization: `Bearer ${token}` } },
+  await using authenticated = await stage.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
+  const { rate, cpu } = await compareThroughput(stage.rounds, {
+    token: {
+      url: authenticated.at(VERSION),
+      service: authenticated.service,
+      headers: { Authorization: `Bearer ${token}` },
+    },
     none: { url: open.at(VERSION), service: open.service, headers: { Cookie: 'a=b' } },
   })
   const rows = [
@@ -68,7 +72,7 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
   const rows: Row[] = []
   for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
     const bytes = await copyDocument(stage, mirror, path)
-    const { rate, cpu } = await race(stage.rounds, {
+    const { rate, cpu } = await compareThroughput(stage.rounds, {
       mirror: { url: mirror.at(path), service: mirror.service },
       compressed: { url: mirror.at(path), service: mirror.service, headers: { 'Accept-Encoding': 'gzip' } },
       static: atPeer(peer, peer.ports.files, mirror.at(path)),
@@ -90,7 +94,7 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
 async function measureTls(stage: Stage, peer: Peer): Promise<Row[]> {
   await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
   const url = mirror.at(VERSION)
-  const { rate } = await race(stage.rounds, {
+  const { rate } = await compareThroughput(stage.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
   })
@@ -100,7 +104,7 @@ async function measureTls(stage: Stage, peer: Peer): Promise<Row[]> {
 async function measureLogged(stage: Stage, peer: Peer): Promise<Row[]> {
   await using mirror = await stage.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
   const url = mirror.at(VERSION)
-  const { rate, cpu } = await race(stage.rounds, {
+  const { rate, cpu } = await compareThroughput(stage.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesLogged, url),
   })
@@ -117,7 +121,7 @@ function atPeer({ service }: Peer, port: number, mirrorUrl: string): Candidate {
 }
 
 /** Requests per second of each candidate, and its CPU time for a request in µs, interleaved. */
-async function race<Name extends string>(
+async function compareThroughput<Name extends string>(
   count: number,
   candidates: Readonly<Record<Name, Candidate>>,
 ): Promise<{ rate: Rounds<Name>; cpu: Rounds<Name> }> {
@@ -129,7 +133,7 @@ async function race<Name extends string>(
     return { rate: requestsPerSecond, cpuUs: (1e6 * (service.cpuSeconds() - before)) / requests }
   }
   const names = Object.keys(candidates) as Name[]
-  // Until the code is compiled and the caches are full.
+  // Warm up, so that the code is compiled and the caches are full.
   for (const name of names) await load(name, 1)
   const entries = names.map((name): [Name, () => Promise<number>] => [
     name,
@@ -143,12 +147,12 @@ async function race<Name extends string>(
   return { rate, cpu }
 }
 
-/** From now on the peer serves these bytes of the mirror; gives their number. */
+/** Copies the mirror's response to the peer, and returns its size in bytes. */
 async function copyDocument(stage: Stage, mirror: BenchMirror, path: string): Promise<number> {
   const url = mirror.at(path)
-  const answer = await fetch(url)
-  if (answer.status !== 200) throw new Error(`${url}: ${answer.status} ${await answer.text()}`)
-  const bytes = new Uint8Array(await answer.arrayBuffer())
+  const response = await fetch(url)
+  if (response.status !== 200) throw new Error(`${url}: ${response.status} ${await response.text()}`)
+  const bytes = new Uint8Array(await response.arrayBuffer())
   await stage.copyToPeer(new URL(url).pathname, bytes)
   return bytes.length
 }

@@ -3,7 +3,7 @@ import { startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { fillDataFolder } from './fill-data-folder.ts'
 
-test('the mirror serves what the generator filled in as its own, and counts its bytes', async () => {
+test('the mirror serves packages from a generated data directory, and counts their bytes', async () => {
   await using origin = await startOrigin()
   await using mirror = await startMirror({
     origin,

@@ -7,11 +7,10 @@ import { readAll } from '../fixtures/origin/reply.ts'
 
 const HOST = 'registry.terraform.io'
 export const PLATFORMS = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64', 'windows_arm64']
-const AT_ONCE = 64
+const CONCURRENCY = 64
 const DATE = '2026-01-01T00:00:00.000Z'
 const ZIP = await readAll((await zipArchive({ 'terraform-provider-bench': Buffer.from('program') })).body)
 
-/** Something that was filled in. */
 export interface FilledPackage {
   /** `registry.terraform.io/bench/p7`. */
   readonly provider: string
@@ -20,8 +19,8 @@ export interface FilledPackage {
 }
 
 /**
- * Writes a data folder that holds so many packages, as the mirror itself would have left it but for the sizes: each
- * archive has a few bytes of its own. Nothing is synced: 100,000 packages take half a minute. Resolves to the last one.
+ * Writes a data directory with this many packages, as the mirror would, except that each archive has only a few unique
+ * bytes. Nothing is synced, so 100,000 packages take half a minute. Resolves to the last package.
  */
 export async function fillDataFolder(
   dataDir: string,
@@ -45,7 +44,7 @@ export async function fillDataFolder(
   const work = async () => {
     for (const each of all) await fillVersion(dataDir, each)
   }
-  await Promise.all(Array.from({ length: AT_ONCE }, work))
+  await Promise.all(Array.from({ length: CONCURRENCY }, work))
   if (last === undefined) throw new Error('no packages were asked for')
   return last
 }
@@ -80,8 +79,8 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
         const [os, arch] = platform.split('_')
         const links = { download_url: archiveUrl, shasums_url: 'https://releases.example/SHA256SUMS' }
         const document = { os, arch, filename, shasum: digest, ...links }
-        const evidence = { protocols: ['5.0'], statedHashes: [], authentication: authenticate(digest), document }
-        return [platform, { filename, digest, archiveUrl, ...evidence, documentUrl }]
+        const verification = { protocols: ['5.0'], statedHashes: [], authentication: authenticate(digest), document }
+        return [platform, { filename, digest, archiveUrl, ...verification, documentUrl }]
       }),
     ),
   })
@@ -94,7 +93,7 @@ async function fillVersion(dataDir: string, { address, version, platforms }: Fil
   }
 }
 
-const made = new Map<string, Promise<unknown>>()
+const createdDirectories = new Map<string, Promise<unknown>>()
 
 async function writeBlob(dataDir: string, digest: string, bytes: Uint8Array): Promise<void> {
   await writeInto(join(dataDir, 'blobs/sha256', digest.slice(0, 2), digest), bytes)
@@ -105,13 +104,13 @@ async function writeRecord(dataDir: string, key: readonly string[], record: unkn
 }
 
 async function writeInto(path: string, content: string | Uint8Array): Promise<void> {
-  const folder = dirname(path)
-  if (!made.has(folder)) made.set(folder, mkdir(folder, { recursive: true }))
-  await made.get(folder)
+  const directory = dirname(path)
+  if (!createdDirectories.has(directory)) createdDirectories.set(directory, mkdir(directory, { recursive: true }))
+  await createdDirectories.get(directory)
   await writeFile(path, content, { mode: 0o444 })
 }
 
-/** `node test/bench/fill-data-folder.ts FOLDER PACKAGES` */
+/** `node test/bench/fill-data-directory.ts DIRECTORY PACKAGES` */
 if (import.meta.main) {
   const [dataDir = '', packages] = process.argv.slice(2)
   const { provider, version, platform } = await fillDataFolder(dataDir, Number(packages))

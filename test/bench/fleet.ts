@@ -5,9 +5,9 @@ import type { TestMirror } from '../fixtures/mirror-fixture.ts'
 import { LINUX, TestFleet, WIDGET } from '../server/fleet/fleet-fixture.ts'
 import { startS3 } from '../server/fleet/s3-server.ts'
 
-/*
- * How much longer the clients of a second replica wait for a cold archive than those of the replica that fetches it, on MinIO.
- * Run it with `npx -c 'node test/bench/fleet.ts'`.
+/**
+ * Measures, on MinIO, how much longer clients wait for an uncached archive at a second replica than at the replica that
+ * fetches it. Run it with `npx -c 'node test/bench/fleet.ts'`.
  */
 
 const ARCHIVE_BYTES = 100_000_000

@@ -13,7 +13,7 @@ import type { Stage } from './stage.ts'
 
 const GIT_HOST = 'git.example.test'
 const CLIENTS = 50
-/** More than the mirror shares between equal requests, so each client gets a git of its own. */
+/** Too large for the mirror to share between identical requests, so each client gets its own git process. */
 const LARGE_MB = 15
 const IDLE = ['chrt', '--idle', '0']
 const NICE = ['nice', '-n', '19']
@@ -32,13 +32,13 @@ interface Clones {
   readonly of?: GitRepository
   /** From the origin instead of the mirror. */
   readonly isDirect?: boolean
-  /** Each client asks for a repository of another name. */
+  /** Each client requests a repository with a different name. */
   readonly isDistinct?: boolean
 }
 
 type Round = Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'large' | 'distinct' | 'saturated' | 'alone', number>
 
-/** How long documents wait while a git repository is fetched and cloned. */
+/** Metadata latency while a git repository is fetched and cloned. */
 export async function measureGit(stage: Stage): Promise<Section> {
   await using origin = await startOrigin({ hosts: [GIT_HOST] })
   await using repository = await GitRepository.make()
@@ -53,8 +53,8 @@ export async function measureGit(stage: Stage): Promise<Section> {
     hosts: { [GIT_HOST]: { caFile } },
   }
   await using mirror = await stage.startMirror({ tls: true, config })
-  const document = mirror.at('bench/git/1.0.0.json')
-  await download(document, stage)
+  const metadataUrl = mirror.at('bench/git/1.0.0.json')
+  await download(metadataUrl, stage)
   const clones = join(stage.folder, 'clones')
   let count = 0
   const clone = ({ priority = IDLE, of = repository, isDirect = false, isDistinct = false }: Clones): Promise<void> => {
@@ -62,21 +62,21 @@ export async function measureGit(stage: Stage): Promise<Section> {
     for (let client = 1; client <= CLIENTS; client++)
       origin.serveGit(name.replace('{}', `${client}`), { path: of.path })
     const [base, trusted] = isDirect ? [origin.url(), caFile] : [`${mirror.url}git/${GIT_HOST}/`, stage.caFile]
-    return cloneAtOnce(`${base}git/${name}.git`, { into: join(clones, `${count}`), trusted, priority })
+    return cloneConcurrently(`${base}git/${name}.git`, { into: join(clones, `${count}`), trusted, priority })
   }
-  const beside = (kind: Clones): Promise<number> => latencyDuring(stage, document, () => clone(kind))
+  const latencyWhileCloning = (kind: Clones): Promise<number> => latencyDuring(stage, metadataUrl, () => clone(kind))
   const rounds: Round[] = []
   for (let round = 0; round < stage.rounds; round++) {
     origin.reset()
     rounds.push({
-      idle: await beside({}),
+      idle: await latencyWhileCloning({}),
       fetches: origin.gitFetches,
-      nice: await beside({ priority: NICE }),
-      elsewhere: await beside({ priority: NICE, isDirect: true }),
-      large: await beside({ of: large }),
-      distinct: await beside({ isDistinct: true }),
-      saturated: await saturatedLatency(document, () => clone({})),
-      alone: (await loadDocument(document, LOAD)).p99Ms,
+      nice: await latencyWhileCloning({ priority: NICE }),
+      elsewhere: await latencyWhileCloning({ priority: NICE, isDirect: true }),
+      large: await latencyWhileCloning({ of: large }),
+      distinct: await latencyWhileCloning({ isDistinct: true }),
+      saturated: await saturatedLatency(metadataUrl, () => clone({})),
+      alone: (await loadDocument(metadataUrl, LOAD)).p99Ms,
     })
     await rm(clones, { recursive: true })
   }
@@ -97,11 +97,11 @@ export async function measureGit(stage: Stage): Promise<Section> {
   }
 }
 
-async function saturatedLatency(document: string, work: () => Promise<void>): Promise<number> {
+async function saturatedLatency(metadataUrl: string, work: () => Promise<void>): Promise<number> {
   let isWorking = true
   let worstMs = 0
   const measure = async (): Promise<void> => {
-    while (isWorking) worstMs = Math.max(worstMs, (await loadDocument(document, LOAD)).p99Ms)
+    while (isWorking) worstMs = Math.max(worstMs, (await loadDocument(metadataUrl, LOAD)).p99Ms)
   }
   const working = work().finally(() => {
     isWorking = false
@@ -111,7 +111,7 @@ async function saturatedLatency(document: string, work: () => Promise<void>): Pr
 }
 
 /** `{}` in the URL stands for the number of a client. */
-async function cloneAtOnce(
+async function cloneConcurrently(
   url: string,
   { into, trusted, priority }: { into: string; trusted: string; priority: readonly string[] },
 ): Promise<void> {

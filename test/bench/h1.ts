@@ -16,7 +16,7 @@ const LIMIT_MS = 60_000
 const METHOD = `Time from the last byte of a download until \`VERSION.json\` has the archive's \`h1:\` hash. The provider has 700 MB, like hashicorp/aws.
 The peer is \`unzip -p\` piped into \`openssl dgst -sha256\`. The mirror's process measures how long its event loop is blocked during that time.`
 
-/** How long the hash takes that only the mirror has to compute. */
+/** How long the mirror takes to compute the `h1:` hash of a large provider. */
 export async function measureH1(stage: Stage): Promise<Section> {
   const zip = await publishBig(stage)
   const blocks: number[] = []

@@ -26,7 +26,7 @@ hashicorp/aws.
 - Terragrunt runs with \`--provider-cache\` and downloads from the origin.
 - "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.`
 
-/** What a user waits for. */
+/** How long `terraform init` takes with each kind of cache. */
 export async function measureInit(stage: Stage): Promise<Section> {
   await publishBig(stage)
   await using mirror = await stage.startMirror({ tls: true })

@@ -4,14 +4,16 @@ import { text } from 'node:stream/consumers'
 import { CLIENT_CPU } from './service.ts'
 import { pathOf, type Tool } from './tools.ts'
 
-/** What wrk saw. */
 export interface DocumentLoad {
   readonly requests: number
   readonly requestsPerSecond: number
   readonly p99Ms: number
 }
 
-/** Asks for one document over 64 connections that stay open, from the client's core. @throws Error on any other answer than 2xx or 3xx */
+/**
+ * Requests one URL over keep-alive connections (64 by default), from the client's core.
+ * @throws Error for any status other than 2xx or 3xx
+ */
 export async function loadDocument(
   url: string,
   {
@@ -30,18 +32,16 @@ export async function loadDocument(
   return { requests: Number(requests), requestsPerSecond: Number(rate), p99Ms: ms }
 }
 
-/** What a set of downloads took. */
 export interface Downloads {
-  /** Until the last byte of the last one. */
+  /** Until the last byte of the last download. */
   readonly seconds: number
   readonly bytes: number
 }
 
-/** How to download. */
 export interface DownloadOptions {
-  /** How many at once; default 1. */
+  /** Concurrent clients. Default: 1. */
   readonly clients?: number
-  /** How often one after another, over the same connection; default 1. For a single client. */
+  /** Sequential downloads of each client, over the same connection. Default: 1. */
   readonly turns?: number
   readonly caFile: string
   readonly cpu?: string
@@ -55,16 +55,16 @@ export async function download(url: string, options: DownloadOptions): Promise<D
   const startedAt = performance.now()
   const output = await run('curl', curlArguments(url, options), options.cpu)
   const seconds = (performance.now() - startedAt) / 1_000
-  const answers = output
+  const responses = output
     .trim()
     .split('\n')
     .map((line) => line.split(' ').map(Number))
-  const failed = answers.length !== clients * turns || answers.some(([status]) => status !== 200)
+  const failed = responses.length !== clients * turns || responses.some(([status]) => status !== 200)
   if (failed) throw new Error(`${url}: ${output}`)
-  return { seconds, bytes: answers.reduce((total, [, size = 0]) => total + size, 0) }
+  return { seconds, bytes: responses.reduce((total, [, size = 0]) => total + size, 0) }
 }
 
-/** For `turns` downloads by each of `clients`. */
+/** The arguments for `repetitions` downloads by each of `clients`. */
 export function curlArguments(url: string, { clients = 1, turns = 1, caFile, resolve }: DownloadOptions): string[] {
   const targets = Array.from({ length: clients * turns }, () => ['-o', '/dev/null', url]).flat()
   const parallel = clients === 1 ? [] : ['-Z', '--parallel-immediate', '--parallel-max', String(clients)]

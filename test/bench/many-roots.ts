@@ -19,7 +19,7 @@ const MAIN = `terraform {\n  required_providers {\n    big = { source = "${HOST}
 const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB. The runner is empty, and the mirror has the provider cached.
 Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.`
 
-/** What the pipeline of a repository with many root modules waits for. */
+/** How long `init` takes in a repository with many root modules. */
 export async function measureManyRoots(stage: Stage): Promise<Section> {
   await publishBig(stage, MEDIUM)
   await using mirror = await stage.startMirror({ tls: true })

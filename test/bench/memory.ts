@@ -36,7 +36,7 @@ export async function measureMemory(stage: Stage): Promise<Section> {
   return { title: 'Memory', method: METHOD, rows }
 }
 
-/** A process that has the archive fetched, and is gone then. */
+/** Starts a mirror, has it fetch the archive, and stops it. */
 async function fetchOnce(stage: Stage): Promise<{ dataDir: string; peakMB: number }> {
   await using mirror = await stage.startMirror({ tls: true })
   await download(mirror.at('bench/archive/1.0.0.json'), stage)

@@ -13,8 +13,8 @@ const ROUNDS = 3
 const ARCHIVES_MB = [30, 15, 5, 5, 5]
 const INIT_MB = ARCHIVES_MB.reduce((sum, each) => sum + each)
 const PROVIDERS = ARCHIVES_MB.map((_, index) => `bench/morning${index}`)
-/** Clients give up on a document after this time. */
-const DOCUMENT_SECONDS = 10
+/** Clients give up on a metadata request after this time. */
+const METADATA_TIMEOUT_SECONDS = 10
 
 const METHOD = `${INITS} \`init\`s start at once, over TLS. Each is a \`curl\` process that replays Terraform's requests for five providers of
 ${ARCHIVES_MB.join(', ')} MB, with a new connection for each archive. Nothing is unpacked. The clients share one core, which can limit
@@ -29,21 +29,21 @@ export async function measureMorning(stage: Stage): Promise<Section> {
   await using peer = await stage.startPeer(SERVER_CPU)
   await using cached = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
   await fill(stage, cached)
-  const mornings = new Mornings(stage)
+  const bursts = new InitBurstRunner(stage)
   const rate = await Rounds.run<Candidate>(Math.min(stage.rounds, ROUNDS), {
-    cached: () => mornings.runAtMirror('cached', cached),
-    nginx: () => mornings.run('nginx', requestsToMirror(peer.ports.filesTls, PROVIDERS)),
-    cold: () => mornings.runCold(),
-    origin: () => mornings.run('origin', toOrigin),
+    cached: () => bursts.runAtMirror('cached', cached),
+    nginx: () => bursts.run('nginx', requestsToMirror(peer.ports.filesTls, PROVIDERS)),
+    cold: () => bursts.runCold(),
+    origin: () => bursts.run('origin', toOrigin),
   })
   const rowsOf = (name: Candidate, other: Candidate, otherName: string) => [
     told(`${name}, \`init\`s`, quantity(rate.spread(name), 'per minute')),
     told(`${name}, rate compared with ${otherName}`, times(rate.ratio(name, other))),
-    told(`${name}, the slowest \`init\``, quantity(mornings.slowest.spread(name), 's')),
-    told(`${otherName}, the slowest \`init\``, quantity(mornings.slowest.spread(other), 's')),
-    below(`${name}, the slowest metadata request`, DOCUMENT_SECONDS, 's', mornings.slowestDocument.spread(name)),
-    told(`${name}, CPU time per \`init\``, quantity(mornings.cpuMs.spread(name), 'ms')),
-    told(`${name}, peak memory`, quantity(mornings.memory.spread(name), 'MB')),
+    told(`${name}, the slowest \`init\``, quantity(bursts.slowest.spread(name), 's')),
+    told(`${otherName}, the slowest \`init\``, quantity(bursts.slowest.spread(other), 's')),
+    below(`${name}, the slowest metadata request`, METADATA_TIMEOUT_SECONDS, 's', bursts.slowestDocument.spread(name)),
+    told(`${name}, CPU time per \`init\``, quantity(bursts.cpuMs.spread(name), 'ms')),
+    told(`${name}, peak memory`, quantity(bursts.memory.spread(name), 'MB')),
   ]
   const rows = [
     ...rowsOf('cached', 'nginx', 'nginx static'),
@@ -52,8 +52,8 @@ export async function measureMorning(stage: Stage): Promise<Section> {
   return { title: 'A morning of CI', method: METHOD, rows: [told('archives of one `init`', `${INIT_MB} MB`), ...rows] }
 }
 
-/** Each run returns its `init`s a minute, and adds to the other figures. */
-class Mornings {
+/** Each run returns its rate in `init`s per minute, and records the other figures. */
+class InitBurstRunner {
   readonly slowest = new Rounds<Candidate>()
   readonly slowestDocument = new Rounds<Candidate>()
   readonly cpuMs = new Rounds<Candidate>()
@@ -108,11 +108,11 @@ async function fill(stage: Stage, mirror: BenchMirror): Promise<void> {
   await replayInit(requestsToMirror(mirror.port, PROVIDERS), stage.caFile)
   for (const provider of PROVIDERS) {
     await waitForH1(mirror.at(`${provider}/1.0.0.json`), stage.caFile)
-    const folder = `/providers/${HOST}/${provider}`
-    await stage.copyToPeer(`${folder}/1.0.0/linux_amd64/archive.zip`, archiveFile(stage, provider))
+    const directory = `/providers/${HOST}/${provider}`
+    await stage.copyToPeer(`${directory}/1.0.0/linux_amd64/archive.zip`, archiveFile(stage, provider))
     for (const name of ['index.json', '1.0.0.json']) {
       const document = await run('curl', ['-fsS', '--cacert', stage.caFile, mirror.at(`${provider}/${name}`)])
-      await stage.copyToPeer(`${folder}/${name}`, Buffer.from(document))
+      await stage.copyToPeer(`${directory}/${name}`, Buffer.from(document))
     }
   }
 }

@@ -5,15 +5,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Service } from './service.ts'
 import { pathOf } from './tools.ts'
 
-/** How to start nginx. */
 export interface NginxOptions {
-  /** For its files; made if it is not there. */
+  /** For nginx's files. Created if it does not exist. */
   readonly folder: string
   readonly cpu?: string
   readonly certificate: { readonly certFile: string; readonly keyFile: string; readonly caFile: string }
-  /** `server` blocks and what else stands inside `http`. */
+  /** The content of the `http` block, such as `server` blocks. */
   readonly http: string
-  /** A port that one of them listens on. */
+  /** A port that one of the servers listens on. */
   readonly port: number
 }
 

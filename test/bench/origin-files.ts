@@ -7,7 +7,7 @@ import { buildRelease, type Publication, type Release } from '../fixtures/origin
 export interface OriginPorts {
   /** https, as fast as it can. */
   readonly fast: number
-  /** https, `SLOW_RATE` for each connection. */
+  /** https, limited to `SLOW_ORIGIN_RATE` for each connection. */
   readonly slow: number
   /** http, what the mirror serves, for a caching nginx to fetch. */
   readonly documents: number
@@ -17,8 +17,8 @@ export interface OriginPorts {
 export const HOST = 'registry.example.test'
 
 /**
- * An origin registry as plain files, so that nginx can be the origin: the fastest one there is, and no process of ours.
- * Everything below `root` is what `https://HOST/` answers.
+ * An origin registry as static files, so that nginx can serve it. That is the fastest possible origin, and runs none of
+ * our code. `root` is the document root of the registry's host.
  */
 export class OriginFiles {
   readonly root: string
@@ -31,13 +31,13 @@ export class OriginFiles {
     this.#key = parts.key
   }
 
-  static async create(folder: string): Promise<OriginFiles> {
+  static async create(directory: string): Promise<OriginFiles> {
     const files = new OriginFiles({
-      root: join(folder, 'origin-root'),
-      tempDir: join(folder, 'releases'),
+      root: join(directory, 'origin-root'),
+      tempDir: join(directory, 'releases'),
       key: await createOriginKey(),
     })
-    await mkdir(join(folder, 'releases'), { recursive: true })
+    await mkdir(join(directory, 'releases'), { recursive: true })
     await files.#write('.well-known/terraform.json', JSON.stringify({ 'providers.v1': '/v1/providers/' }))
     return files
   }
@@ -46,8 +46,8 @@ export class OriginFiles {
   async publish(publication: Publication, more: readonly string[] = []): Promise<Release> {
     const { provider, version } = publication
     const [namespace = '', type = ''] = provider.split('/')
-    const place = { host: HOST, namespace, type, generation: 1, defaultKey: this.#key, tempDir: this.#tempDir }
-    const release = await buildRelease(publication, place)
+    const location = { host: HOST, namespace, type, generation: 1, defaultKey: this.#key, tempDir: this.#tempDir }
+    const release = await buildRelease(publication, location)
     const platforms = release.packages.map(({ platform }) => {
       const [os, arch] = platform.split('_')
       return { os, arch }

@@ -12,26 +12,26 @@ export interface InitRequest {
 /** What one `init` took. */
 export interface ReplayedInit {
   readonly seconds: number
-  /** Of its slowest document. */
+  /** The time of its slowest metadata request. */
   readonly documentSeconds: number
   readonly bytes: number
 }
 
 const CURL_OPTIONS = { document: [], head: ['--head'], archive: ['-H', 'Connection: close'] }
 
-/** What Terraform 1.11 asks a network mirror for, to install version 1.0.0 of each provider. */
+/** The requests that Terraform 1.11 sends to a network mirror to install version 1.0.0 of each provider. */
 export function requestsToMirror(port: number, providers: readonly string[]): InitRequest[] {
-  const folders = providers.map((provider) => `/providers/${HOST}/${provider}`)
+  const directories = providers.map((provider) => `/providers/${HOST}/${provider}`)
   return [
-    ...folders.map((folder): InitRequest => ({ kind: 'document', port, path: `${folder}/index.json` })),
-    ...folders.flatMap((folder): InitRequest[] => [
-      { kind: 'document', port, path: `${folder}/1.0.0.json` },
-      ...archiveRequests(port, `${folder}/1.0.0/linux_amd64/archive.zip`),
+    ...directories.map((directory): InitRequest => ({ kind: 'document', port, path: `${directory}/index.json` })),
+    ...directories.flatMap((directory): InitRequest[] => [
+      { kind: 'document', port, path: `${directory}/1.0.0.json` },
+      ...archiveRequests(port, `${directory}/1.0.0/linux_amd64/archive.zip`),
     ]),
   ]
 }
 
-/** The same for a registry. `documents` has the download document of each provider. */
+/** The same for a registry. `documents` has the download metadata of each provider. */
 export function requestsToOrigin(port: number, documents: ReadonlyMap<string, Record<string, unknown>>): InitRequest[] {
   const document = (path: unknown): InitRequest => ({ kind: 'document', port, path: String(path) })
   return [
@@ -52,7 +52,7 @@ export async function replayInit(requests: readonly InitRequest[], caFile: strin
     ...['--next', '-fsS', '--http1.1', '--no-sessionid', '--cacert', caFile, '-H', 'Accept-Encoding: gzip'],
     ...['--max-time', '600', '-o', '/dev/null', '-w', `${kind} %{time_total} %{size_download}\\n`],
     ...CURL_OPTIONS[kind],
-    // Another host name keeps archives off the connection of the documents.
+    // A different host name keeps archives off the metadata connection.
     `https://${kind === 'document' ? 'localhost' : '127.0.0.1'}:${port}${path}`,
   ])
   const output = await run('curl', ['--fail-early', ...transfers.slice(1)], CLIENT_CPU)

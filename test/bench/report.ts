@@ -103,7 +103,10 @@ origin. A second nginx is the peer, with the same files, certificate and TLS 1.3
 Measurements have two significant digits, and are compared with their targets before rounding. Brackets show the range of the rounds.
 `
 
-/** The page, with everything after its marker replaced. Leaves out sections that were never measured. @throws Error if one lacks a row */
+/**
+ * Replaces everything after the page's marker. Omits sections that were never measured.
+ * @throws Error if a section lacks a row
+ */
 export function replaceSummary(page: string, sections: readonly Section[]): string {
   const titled = (title: string): Section[] => sections.filter((section) => section.title === title)
   const tables = TABLES.flatMap(({ introduction, rows }) => {
@@ -120,7 +123,7 @@ export function formatFigures(sections: readonly Section[]): string {
   return [FIGURES, ...sections.map(formatSection)].join('\n')
 }
 
-/** The inverse of `formatFigures`. */
+/** The inverse of `formatPerformancePage`. */
 export function parseFigures(page: string): Section[] {
   const [, ...texts] = page.split('\n## ')
   return texts.map((text) => {
@@ -132,8 +135,8 @@ export function parseFigures(page: string): Section[] {
 
 function parseRow(line: string): Row {
   const cells = line.split(/(?<!\\)\|/).map((cell) => cell.trim().replaceAll('\\|', '|'))
-  const [, what = '', target = '', measured = '', verdict] = cells
-  return target === '' ? { what, measured } : { what, target, measured, met: verdict === 'yes' }
+  const [, what = '', target = '', measured = '', result] = cells
+  return target === '' ? { what, measured } : { what, target, measured, met: result === 'yes' }
 }
 
 /** Each measured section takes the place of the one with its title, or goes to the end. */
@@ -141,19 +144,18 @@ export function replaceSections(sections: readonly Section[], measured: readonly
   return [...new Map([...sections, ...measured].map((section) => [section.title, section])).values()]
 }
 
-/** A section for a terminal. */
 export function formatPlainSection({ title, rows }: Section): string {
   const lines = rows.map(({ what, measured, target, met }) => {
-    const verdict = target === undefined ? '' : `  (target ${target}: ${met ? 'met' : 'NOT MET'})`
-    return `  ${what.replaceAll('`', '')}: ${measured}${verdict}`
+    const result = target === undefined ? '' : `  (target ${target}: ${met ? 'met' : 'NOT MET'})`
+    return `  ${what.replaceAll('`', '')}: ${measured}${result}`
   })
   return [title, ...lines].join('\n')
 }
 
 function formatSection({ title, method, rows }: Section): string {
   const lines = rows.map(({ what, target = '', measured, met }) => {
-    const verdict = met === undefined ? '' : met ? 'yes' : '**no**'
-    return `| ${what.replaceAll('|', '\\|')} | ${target} | ${measured} | ${verdict} |`
+    const result = met === undefined ? '' : met ? 'yes' : '**no**'
+    return `| ${what.replaceAll('|', '\\|')} | ${target} | ${measured} | ${result} |`
   })
   return [`## ${title}`, '', method, '', TABLE_HEAD, ...lines, ''].join('\n')
 }
@@ -175,7 +177,7 @@ export function describeMachine(rounds: number): string {
   return `Run of ${date} UTC, \`--rounds ${rounds}\`; load average at the end: ${load}.\n${facts.filter(Boolean).join(' · ')}`
 }
 
-/** First line of what a program says of itself. Some say it on stderr. */
+/** The first line of a tool's version output. Some tools print it to stderr. */
 export function versionOf(tool: Tool, args: string[]): string {
   const { stdout, stderr } = spawnSync(pathOf(tool), args, { encoding: 'utf8' })
   const line = `${stdout}${stderr}`.split('\n', 1)[0] ?? ''

@@ -1,4 +1,3 @@
-/** Median, least and greatest of a set of numbers. */
 export interface Spread {
   readonly median: number
   readonly min: number
@@ -6,8 +5,8 @@ export interface Spread {
 }
 
 /**
- * What several candidates did in the same rounds. They are compared round by round: a machine that slows down for a
- * while slows down all of them.
+ * The results of several candidates over the same rounds. They are compared round by round, because a temporary
+ * slowdown of the machine affects all of them.
  */
 export class Rounds<Name extends string> {
   readonly #values = new Map<Name, number[]>()
@@ -20,8 +19,8 @@ export class Rounds<Name extends string> {
     const rounds = new Rounds<Name>()
     const names = Object.keys(candidates) as Name[]
     for (let round = 0; round < count; round++) {
-      for (let turn = 0; turn < names.length; turn++) {
-        const name = names[(round + turn) % names.length]
+      for (let offset = 0; offset < names.length; offset++) {
+        const name = names[(round + offset) % names.length]
         if (name !== undefined) rounds.add(name, await candidates[name]())
       }
     }
@@ -36,14 +35,14 @@ export class Rounds<Name extends string> {
     return spreadOf(this.#values.get(name) ?? [])
   }
 
-  /** Of the ratios of each round. */
+  /** The median and range of the per-round ratios. */
   ratio(name: Name, peer: Name): Spread {
     const peers = this.#values.get(peer) ?? []
     return spreadOf((this.#values.get(name) ?? []).map((value, round) => value / (peers[round] ?? Number.NaN)))
   }
 }
 
-/** @throws Error without numbers */
+/** @throws Error if `numbers` is empty or contains NaN */
 export function spreadOf(numbers: readonly number[]): Spread {
   if (numbers.length === 0 || numbers.some(Number.isNaN)) throw new Error('nothing was measured')
   const sorted = numbers.toSorted((a, b) => a - b)

@@ -9,7 +9,6 @@ export interface Row {
   readonly met?: boolean
 }
 
-/** One part of the report. */
 export interface Section {
   readonly title: string
   /** How it was measured, in Markdown. */
@@ -32,7 +31,6 @@ export function below(what: string, limit: number, unit: string, spread: Spread)
   return { what, target: `< ${limit} ${unit}`, measured: quantity(spread, unit), met: spread.median < limit }
 }
 
-/** A quantity without a target. */
 export function told(what: string, measured: string): Row {
   return { what, measured }
 }

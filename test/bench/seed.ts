@@ -12,7 +12,7 @@ const SEED_BYTES = 1e9
 const METHOD = `Time from process start until a mirror with an empty data directory has imported its \`seed\` and serves. The seed is one uncompressed export of
 signed providers, each of the size of hashicorp/aws. The peer runs \`cp\`, \`sync\` and \`openssl sha256\` on the same file, which is in the page cache.`
 
-/** How long a sidecar needs for its seed. */
+/** How long a sidecar takes to import its seed. */
 export async function measureSeed(stage: Stage): Promise<Section> {
   const seed = await createSeed(stage)
   const target = join(stage.folder, 'seeded')

@@ -9,18 +9,17 @@ export const CLIENT_CPU = '1'
 /** `/proc` counts in hundredths of a second on every Linux that Node runs on. */
 const TICKS_PER_SECOND = 100
 
-/** How to start a server. */
 export interface ServiceOptions {
   readonly command: readonly [string, ...string[]]
   /** The cores that it may use; default all. */
   readonly cpu?: string
   readonly cwd?: string
   readonly env?: NodeJS.ProcessEnv
-  /** Takes what it writes to stderr. */
+  /** Receives its stderr. */
   readonly logFile: string
 }
 
-/** A server as a process of its own, whose use of the machine can be read. Disposing of it ends it. */
+/** A server process whose CPU and memory use can be read. Disposing of it ends the process. */
 export class Service implements AsyncDisposable {
   readonly child: ChildProcess
   readonly #exited: Promise<unknown>
@@ -54,7 +53,7 @@ export class Service implements AsyncDisposable {
     return Promise.race([found, ended, tooLate])
   }
 
-  /** Processor time of the process and its children, user and system, in seconds. */
+  /** CPU time of the process and its children, user and system, in seconds. */
   cpuSeconds(): number {
     return sum(this.#pids().map((pid) => cpuTicks(pid))) / TICKS_PER_SECOND
   }
@@ -80,7 +79,7 @@ export class Service implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.child.exitCode !== null || this.child.signalCode !== null) return
-    // Not SIGKILL at once: nginx would leave its worker behind.
+    // SIGTERM first, because after SIGKILL nginx would leave its worker behind.
     this.child.kill('SIGTERM')
     const limit = setTimeout(() => this.child.kill('SIGKILL'), 5_000)
     await this.#exited
@@ -101,7 +100,7 @@ export function endedChildrenCpuSeconds(): number {
 }
 
 function cpuTicks(pid: number, userField = 11): number {
-  // The name of the program stands in parentheses and may hold anything; the numbers come after it.
+  // The program's name is in parentheses and may contain anything. The numbers follow it.
   const [, numbers = ''] = readFileSync(`/proc/${pid}/stat`, 'utf8').split(/\) (?=\w )/)
   const fields = numbers.split(' ')
   return Number(fields[userField]) + Number(fields[userField + 1])

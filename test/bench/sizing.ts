@@ -1,7 +1,7 @@
 import { findMeasured, type Section } from './row.ts'
 
-const LINES_GBIT = [1, 10, 25]
-/** The rest of a line or a core is left for overhead and peaks. */
+const LINK_SPEEDS_GBIT = [1, 10, 25]
+/** The rest of a network link or a core is left for overhead and peaks. */
 const LOAD = 0.7
 const MINUTES_PER_JOB = 5
 const MEMORY_MARGIN = 1.25
@@ -14,7 +14,7 @@ export function formatSizing(morning: Section): string {
   const perCore = (LOAD * 60_000) / figure('cached, CPU time')
   const peak = Math.max(figure('cached, peak memory'), figure('cold, peak memory'))
   const memory = Math.ceil((peak * MEMORY_MARGIN) / MEMORY_STEP_MIB) * MEMORY_STEP_MIB
-  const rows = LINES_GBIT.map((gbit) => {
+  const rows = LINK_SPEEDS_GBIT.map((gbit) => {
     const inits = Number(((LOAD * 60 * 125 * gbit) / initMB).toPrecision(2))
     const cores = Math.ceil(inits / perCore)
     return `| ${inits * MINUTES_PER_JOB} | ${inits} | ${gbit} Gbit/s | ${cores} | ${cores} x ${memory} MiB |`

@@ -9,7 +9,7 @@ import { startNginx } from './nginx.ts'
 import { HOST, OriginFiles, type OriginPorts } from './origin-files.ts'
 import type { Service } from './service.ts'
 
-/** What the throttled origin gives to one client. */
+/** The bandwidth of the throttled origin for one client, as nginx's `limit_rate`. */
 export const SLOW_RATE = '50m'
 
 /** The peer: nginx over the same files as the mirror, with the same certificate. */
@@ -19,7 +19,7 @@ export interface Peer extends AsyncDisposable {
     readonly files: number
     readonly filesLogged: number
     readonly filesTls: number
-    /** A cache in front of the documents. */
+    /** A cache in front of the metadata. */
     readonly cached: number
     /** https, a cache in front of the origin, with its lock. */
     readonly cachedOrigin: number
@@ -29,7 +29,7 @@ export interface Peer extends AsyncDisposable {
   }
 }
 
-/** Where everything is, for all parts of the benchmark. */
+/** The origin, files and certificates that all parts of the benchmark share. */
 export interface Stage {
   readonly folder: string
   readonly rounds: number
@@ -37,35 +37,35 @@ export interface Stage {
   readonly origin: OriginPorts
   readonly caFile: string
   readonly certificate: CertificateFiles
-  /** Starts a mirror of the origin over a data folder of its own, as `npm start` does. The caller disposes of it. */
+  /** Starts a mirror of the origin with its own data directory, as `npm start` does. The caller disposes of it. */
   startMirror(settings: MirrorSettings): Promise<BenchMirror>
   /** Starts nginx as the peer. The caller disposes of it. */
   startPeer(cpu?: string): Promise<Peer>
   /** Publishes a provider at the origin, unless another part of the benchmark did before. */
   publishOnce(publication: Publication, more?: readonly string[]): Promise<void>
-  /** Puts bytes, or those of a file, where the peer serves them, at a path from the root. */
+  /** Makes the peer serve `content` at `path`. A string names a file to copy. */
   copyToPeer(path: string, content: Uint8Array | string): Promise<void>
-  /** How often an archive was asked for at the origin since the last call. */
+  /** The number of archive requests to the origin since the last call. */
   archiveFetches(): Promise<number>
   /** All requests to the origin so far, as `METHOD PATH`. */
   originRequests(): Promise<string[]>
 }
 
-/** Makes certificates and folders, and starts the origin. The caller disposes of it: nothing is left then. */
+/** Creates certificates and directories, and starts the origin. Disposing of the result removes them all. */
 export async function openStage(rounds: number): Promise<Stage & AsyncDisposable> {
   await using opened = new AsyncDisposableStack()
-  const folder = await mkdtemp(join(tmpdir(), 'terramirror-bench-'))
-  opened.defer(() => rm(folder, { recursive: true, force: true }))
-  const certificate = await makeCertificate(folder)
-  const files = await OriginFiles.create(folder)
-  const peerRoot = join(folder, 'peer-root')
+  const directory = await mkdtemp(join(tmpdir(), 'terramirror-bench-'))
+  opened.defer(() => rm(directory, { recursive: true, force: true }))
+  const certificate = await makeCertificate(directory)
+  const files = await OriginFiles.create(directory)
+  const peerRoot = join(directory, 'peer-root')
   await mkdir(peerRoot)
   const [fast = 0, slow = 0, documents = 0] = await freePorts(3)
   const origin = { fast, slow, documents }
-  const originLog = join(folder, 'origin.log')
+  const originLog = join(directory, 'origin.log')
   opened.use(
     await startNginx({
-      folder: join(folder, 'origin'),
+      folder: join(directory, 'origin'),
       certificate,
       port: fast,
       http: originServers(origin, { root: files.root, peerRoot, log: originLog }),
@@ -77,15 +77,15 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   const originRequests = async () => (await readFile(originLog, 'utf8')).split('\n').slice(0, -1)
   const resources = opened.move()
   return {
-    folder,
+    folder: directory,
     rounds,
     files,
     origin,
     caFile: certificate.caFile,
     certificate,
     startMirror: (settings) =>
-      startBenchMirror({ folder: join(folder, `mirror-${count++}`), certificate, origin, settings }),
-    startPeer: (cpu) => startPeer({ folder: join(folder, `peer-${count++}`), peerRoot, certificate, origin, cpu }),
+      startBenchMirror({ folder: join(directory, `mirror-${count++}`), certificate, origin, settings }),
+    startPeer: (cpu) => startPeer({ folder: join(directory, `peer-${count++}`), peerRoot, certificate, origin, cpu }),
     async publishOnce(publication, more) {
       if (published.has(publication.provider)) return
       published.add(publication.provider)
@@ -108,13 +108,17 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   }
 }
 
-async function makeCertificate(folder: string): Promise<CertificateFiles> {
-  const authority = await createTestAuthority()
-  const { cert, key } = await authority.issue(['localhost', '127.0.0.1', HOST])
-  const files = { certFile: join(folder, 'cert.pem'), keyFile: join(folder, 'key.pem'), caFile: join(folder, 'ca.pem') }
+async function makeCertificate(directory: string): Promise<CertificateFiles> {
+  const ca = await createTestAuthority()
+  const { cert, key } = await ca.issue(['localhost', '127.0.0.1', HOST])
+  const files = {
+    certFile: join(directory, 'cert.pem'),
+    keyFile: join(directory, 'key.pem'),
+    caFile: join(directory, 'ca.pem'),
+  }
   await writeFile(files.certFile, cert)
   await writeFile(files.keyFile, key, { mode: 0o600 })
-  await writeFile(files.caFile, authority.caPem)
+  await writeFile(files.caFile, ca.caPem)
   return files
 }
 

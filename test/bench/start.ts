@@ -15,7 +15,6 @@ const COLD_STARTS = 3
 const METHOD = `Time from process start until the mirror prints that it is serving, with ${STARTS} starts for each row. The peer is the same code compiled by \`tsc\`,
 without bundling or a compile cache. The "cold" row has ${COLD_STARTS} starts, each after the page cache is dropped.`
 
-/** How long a start takes. */
 export async function measureStart(stage: Stage): Promise<Section> {
   const unbundled = compileUnbundled(stage)
   const rows: Row[] = []
@@ -56,7 +55,7 @@ async function startOnce(stage: Stage, dataDir: string, main?: string): Promise<
   return mirror.readyMs
 }
 
-/** The sources as `tsc` gives them, in a folder from where they find their libraries. */
+/** Compiles the sources with `tsc`, into a directory from which they can resolve their dependencies. */
 function compileUnbundled({ folder }: Stage): string {
   const target = join(folder, 'unbundled')
   mkdirSync(target)

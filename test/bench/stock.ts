@@ -65,34 +65,39 @@ async function startOnce(
   return { completeMs }
 }
 
-/** It is written, in one step, after the inventory is complete. */
+/** The snapshot is written atomically, after the inventory is complete. */
 async function waitForSnapshot(dataDir: string): Promise<void> {
   await until(async () => existsSync(join(dataDir, 'inventory.ndjson')))
 }
 
 async function measurePages(dataDir: string): Promise<Row[]> {
   const log = silentLog()
-  await using folder = await openDataDirectory({ dataDir, log })
+  await using dataDirectory = await openDataDirectory({ dataDir, log })
   await using hasher = new PackageHasher()
-  const inventory = new Inventory({ log, journal: await folder.openJournal('inventory') })
-  const cachedProviders = new CachedProviders(folder.records, inventory, log)
-  const modules = new CachedModules({ ...folder, inventory, holds: createHolds(inventory, folder.blobs), log })
-  const hashes = new PackageHashes({ records: folder.records, blobs: folder.blobs, hasher, log })
+  const inventory = new Inventory({ log, journal: await dataDirectory.openJournal('inventory') })
+  const cachedProviders = new CachedProviders(dataDirectory.records, inventory, log)
+  const modules = new CachedModules({
+    ...dataDirectory,
+    inventory,
+    holds: createHolds(inventory, dataDirectory.blobs),
+    log,
+  })
+  const hashes = new PackageHashes({ records: dataDirectory.records, blobs: dataDirectory.blobs, hasher, log })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
   const kinds = describingKinds({ cachedProviders, modules, hashes, read: async () => null })
-  const stock = new Stock({ inventory, kinds, usage, pins: { setsOf: () => [] } })
+  const listing = new Stock({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
   const started = inventory.start([new PackageItems(cachedProviders), new ModuleItems(modules)], stop.signal)
   await inventory.whenComplete()
-  // What is measured is the page alone.
+  // Stop background work, so that only the listing is measured.
   stop.abort()
   await started
   const all = inventory.all()
-  let place = 0
+  let position = 0
   const page = (query: Partial<StockQuery>) => async (): Promise<number> => {
-    place = (place + 7_919) % (all.length - 500)
+    position = (position + 7_919) % (all.length - 500)
     const startedAt = performance.now()
-    await stock.list('provider', { limit: 100, after: all[place]?.name, ...query }, AbortSignal.timeout(LIMIT_MS))
+    await listing.list('provider', { limit: 100, after: all[position]?.name, ...query }, AbortSignal.timeout(LIMIT_MS))
     return performance.now() - startedAt
   }
   const times = await Rounds.run(PAGES, {

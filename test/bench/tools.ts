@@ -19,7 +19,10 @@ const SOURCES = {
 /** A program that the benchmark drives. */
 export type Tool = keyof typeof SOURCES
 
-/** Path of a program. Debian keeps servers where users do not look. @throws Error that says how to install it */
+/**
+ * Also searches `sbin`, where Debian installs servers.
+ * @throws Error that says how to install the tool
+ */
 export function pathOf(tool: Tool): string {
   const found = find(tool)
   if (found === undefined) throw missing([tool])
@@ -33,13 +36,13 @@ export function assertTools(tools: Iterable<Tool>): void {
 }
 
 function find(tool: Tool): string | undefined {
-  for (const folder of [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/sbin']) {
-    const path = join(folder, tool)
+  for (const directory of [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/local/sbin']) {
+    const path = join(directory, tool)
     try {
       accessSync(path, constants.X_OK)
       return path
     } catch {
-      // Not in this folder.
+      // Not in this directory.
     }
   }
   return undefined

@@ -61,7 +61,7 @@ export interface Gate {
   /**
    * Undefined without `auth`, where every caller is anonymous. Synchronous, except for a JWT that is seen for the first
    * time.
-   * @throws MirrorError with a code of `DENIALS`
+   * @throws MirrorError with one of the `ACCESS_DENIED_CODES`
    */
   readonly identify?: (credentials: Credentials) => Caller | Promise<Caller>
 }

@@ -7,7 +7,7 @@ export interface Parent {
   get(path: string, request: UpstreamRequest): Promise<Buffer>
   /**
    * Like `get`, but only to learn why something is missing. Resolves during an outage too.
-   * @throws only a MirrorError that the parent itself sent
+   * @throws only a MirrorError for which `isRejectedByParent` is true
    */
   assertHas(path: string, request: UpstreamRequest): Promise<void>
   /** Call it before git connects to the parent. */

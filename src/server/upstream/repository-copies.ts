@@ -8,7 +8,7 @@ export type ReleaseTags = ReadonlyMap<string, string>
 /** A release tag that the origin has moved or deleted. */
 export interface MovedTag {
   readonly tag: string
-  /** The commit that clients get. Undefined if the origin no longer has it, and neither have we. */
+  /** The commit that clients get. Undefined if neither the origin nor the mirror has it anymore. */
   readonly cached: string | undefined
   /** Undefined if the origin deleted the tag. */
   readonly offered: string | undefined
@@ -19,11 +19,11 @@ export interface UpdateOptions {
   readonly releases: ReleaseTags
   /** A release tag that may follow its origin this time. */
   readonly accepted?: string | undefined
-  /** Also fetches these, if the origin has them: full ids of commits on no branch, and refs such as `refs/pull/7/head`. */
+  /** Also fetched, if the origin has them: full ids of commits on no branch, and refs like `refs/pull/7/head`. */
   readonly wanted?: readonly string[] | undefined
   /** Gets the address that the origin redirects to, even if it is not followed; undefined if there is no redirect. */
   readonly onListed?: (renamedTo: RepositoryAddress | undefined) => Promise<void>
-  /** Records release tags after their commits were fetched, and before clients see them. Returns all tags that count. */
+  /** Records release tags after their commits are fetched, and before clients see them. Returns the tags in effect. */
   readonly freeze: (releases: ReleaseTags) => Promise<ReleaseTags>
   readonly signal: AbortSignal
 }
@@ -103,7 +103,7 @@ export interface CommitTree extends AsyncDisposable {
 
 export interface CheckOptions {
   readonly signal: AbortSignal
-  /** Awaited after each piece that was read. */
+  /** Awaited after each chunk that was read. */
   readonly onBytes?: (count: number) => Promise<void>
 }
 
@@ -130,10 +130,10 @@ export interface StoredCopy {
 
 /** Bare copies of git repositories on the disk. */
 export interface RepositoryCopies {
-  /** Every complete copy. Deletes what is left of others. */
+  /** Lists every complete copy, and deletes the remains of incomplete copies. */
   list(): AsyncIterable<StoredCopy>
 
-  /** Notes that a copy is used now, and measures it. Undefined if there is none. */
+  /** Marks a copy as used now, and measures its size. Undefined if there is no copy. */
   touch(address: RepositoryAddress): Promise<StoredCopy | undefined>
 
   /** Deletes a copy. Responses that are being sent from it may fail. */
@@ -143,17 +143,18 @@ export interface RepositoryCopies {
   has(address: RepositoryAddress): Promise<boolean>
 
   /**
-   * Fetches what the origin has and the copy lacks, or the whole repository if there is no copy. Release tags stay at their
-   * commits; all other refs follow the origin. A pinned commit that loses its branch gets a tag.
-   * Only one update or import of a copy may run at a time.
-   * @throws MirrorError `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`; what `freeze` throws; the reason of the signal
+   * Fetches what the copy lacks, or clones the repository if there is no copy. Release tags stay at their commits, and
+   * all other refs follow the origin. A pinned commit that loses its branch gets a tag. Only one update or import of a
+   * copy may run at a time.
+   * @throws MirrorError `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`, errors of `freeze`, or the reason of the signal
    */
   update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy>
 
   /**
-   * Like `update`, but from a bundle. A bundle may be older than the copy, so refs are not deleted, and move only if it is newer.
-   * Every commit that loses its branch gets a tag.
-   * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`; the reason of the signal
+   * Like `update`, but from a bundle. The bundle may be older than the copy, so refs are not deleted, and move only if
+   * the bundle is newer. Every commit that loses its branch gets a tag.
+   * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`, or the reason of the
+   *   signal
    */
   import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy>
 
@@ -163,7 +164,7 @@ export interface RepositoryCopies {
    * @throws MirrorError `STORAGE_*`
    */
   export(address: RepositoryAddress, signal: AbortSignal, pinned?: ExportedRefs): Promise<CreatedBundle | undefined>
-  /** Those of some commits that a copy has, even if no ref leads to them. */
+  /** The subset of `commits` that the copy has, even if no ref leads to them. */
   findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>>
   /** The paths of the files and submodules that differ between two commits. */
   diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]>
@@ -178,18 +179,19 @@ export interface RepositoryCopies {
   /** Opens the files of a commit. @throws MirrorError `MODULE_INVALID` */
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree>
 
-  /** True if all packs have their checksums, and no object of a branch or tag is missing. */
+  /** True if all packs match their checksums, and no object of a branch or tag is missing. */
   isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean>
 
   /**
-   * Joins packs if there are many: each fetch adds one, and many are slow. Drops a copy with a damaged pack, so that the next
-   * update clones it again. Clients are served meanwhile.
+   * Repacks a copy with many packs, because each fetch adds one and many are slow. Drops a copy with a damaged pack, so
+   * that the next update clones it again. Clients are served meanwhile.
    */
   tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void>
 
   /**
-   * Serves a request from the copy. The response ends with an error if git fails. Undefined if the client wants an object that
-   * is not in the copy. A copy that git finds damaged is dropped, so that the next update clones it again.
+   * Serves a request from the copy. The response ends with an error if git fails. Returns undefined if the client
+   * requests an object that the copy lacks. If git finds the copy damaged, it is dropped, so that the next update
+   * clones it again.
    * @throws MirrorError `REQUEST_INVALID`, `GIT_UNAVAILABLE`
    */
   answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined>

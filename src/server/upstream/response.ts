@@ -15,7 +15,6 @@ export function findHeader(response: OriginResponse, name: string): string | und
   return Array.isArray(value) ? value.join(', ') : value
 }
 
-/** `Content-Length`, if the response states one. */
 export function findContentLength(response: OriginResponse): number | undefined {
   const value = findHeader(response, 'content-length')
   return value !== undefined && /^\d+$/.test(value) ? Number(value) : undefined

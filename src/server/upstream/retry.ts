@@ -11,9 +11,9 @@ export interface RetryOptions {
   readonly signal: AbortSignal
   /** Maximum number of retries without progress. Waiting for the end of a rate limit does not count. */
   readonly retries: number
-  /** Retries continue for this long after the first failure, even if there are more than `retries`. In ms; default 0. */
+  /** Retries continue for this long after the first failure, even beyond `retries`. Default: 0. */
   readonly persistMs?: number
-  /** The longest sum of pauses that the upstream requests, in ms, without progress. */
+  /** The maximum total of the pauses that the upstream requests, without progress. */
   readonly patienceMs: number
   readonly observer: UpstreamObserver
   readonly log: Log
@@ -57,7 +57,7 @@ export class Retries {
     const isPersistent = performance.now() - this.#failingSince < persistMs
     if (this.#failures > retries && !isPersistent) throw failure
     if (this.#attempts > maxAttempts || this.#pausedMs > patienceMs) throw failure
-    const host = hostOf(failure, url)
+    const host = getFailedHost(failure, url)
     const waitMs = Math.ceil(retryAfterMs + backoffMs(Math.max(1, this.#failures), random))
     observer.retried(host, reason)
     log.debug({ host, url: redactUrl(url), code: failure.code, waitMs }, `retrying: ${failure.message}`)
@@ -76,6 +76,6 @@ export class Retries {
   }
 }
 
-function hostOf(failure: MirrorError, url: URL): string {
+function getFailedHost(failure: MirrorError, url: URL): string {
   return 'host' in failure.fields ? failure.fields.host : url.host
 }

@@ -37,9 +37,9 @@ export async function statusFailure(
   options: StatusOptions,
 ): Promise<MirrorError<'UPSTREAM_STATUS'>> {
   const detail = await readDetail(response, options)
-  const place = placeOf(response.url)
-  const message = `${place.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
-  const fields = { ...place, upstreamStatus: response.status, ...(detail !== undefined && { detail }) }
+  const upstreamFields = placeOf(response.url)
+  const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
+  const fields = { ...upstreamFields, upstreamStatus: response.status, ...(detail !== undefined && { detail }) }
   return new MirrorError('UPSTREAM_STATUS', message, fields)
 }
 

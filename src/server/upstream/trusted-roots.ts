@@ -9,8 +9,9 @@ export interface TrustedRoots {
 }
 
 /**
- * Adds CAs to the public roots: `ca` for every host, each `ca` in `hosts` for its `host[:port]`. PEM texts. As in Go,
- * every certificate is a trust anchor, also an intermediate or a server's own. `allowLegacyTls` accepts servers without RFC 5746.
+ * Adds CAs (PEM) to the public roots: `ca` for every host, and each `ca` in `hosts` for its `host[:port]`. As in Go,
+ * every certificate is a trust anchor, even an intermediate or a server's own. `allowLegacyTls` accepts servers without
+ * RFC 5746.
  */
 export function createTrustedRoots(
   ca: readonly string[],
@@ -28,15 +29,15 @@ export function createTrustedRoots(
  * Contexts by their PEM texts. Reading all roots takes tens of milliseconds, and clients can invent any number of hosts
  * that match a pattern of origins.
  */
-const made = new Map<string, SecureContext>()
+const contexts = new Map<string, SecureContext>()
 
 function findRoots(ca: readonly string[], allowLegacyTls: boolean): SecureContext {
   const key = [allowLegacyTls, ...ca].join('\n')
   const secureOptions = allowLegacyTls ? constants.SSL_OP_LEGACY_SERVER_CONNECT | constants.SSL_OP_NO_RENEGOTIATION : 0
   // `ca` replaces the public roots unless it includes them.
   const roots =
-    made.get(key) ??
+    contexts.get(key) ??
     createSecureContext({ ca: [...listPublicRoots(), ...ca], allowPartialTrustChain: true, secureOptions })
-  made.set(key, roots)
+  contexts.set(key, roots)
   return roots
 }

@@ -18,7 +18,7 @@ export interface UrlRuleOptions {
 /** Checks a URL before a request is sent: the first one, and the target of every redirect. */
 export type UrlRules = (url: URL) => void
 
-/** Creates the rules of one origin. They throw MirrorError `UPSTREAM_REFUSED`. */
+/** Creates the guard for one origin. The guard throws MirrorError `UPSTREAM_REFUSED`. */
 export function createUrlRules(options: UrlRuleOptions): UrlRules {
   const own = parseAuthority(options.hostname)
   const patterns = options.allowedHosts?.map(parseHostPattern)
@@ -33,8 +33,8 @@ export function createUrlRules(options: UrlRuleOptions): UrlRules {
     }
     const host = bareHostname(url)
     if (isIP(host) === 0 || (isOwn && options.hasAddress)) return
-    const refusal = findRefusal(host, host, options.allowPrivateAddresses)
-    if (refusal !== undefined) throw refused(url, refusal.reason)
+    const blocked = findRefusal(host, host, options.allowPrivateAddresses)
+    if (blocked !== undefined) throw refused(url, blocked.reason)
   }
 }
 

@@ -3,63 +3,63 @@ import type { ModuleUpstream } from './module-upstream.ts'
 import type { OriginWatch } from './origin-states.ts'
 import type { ArchivePiece, ArchiveStream, ProviderUpstream } from './provider-upstream.ts'
 
-/** The same upstream; it reports the result of each request to `watch`. */
-export function watchProviders(upstream: ProviderUpstream, watch: OriginWatch): ProviderUpstream {
+/** Wraps an upstream, so that it reports the result of each request to `health`. */
+export function watchProviders(upstream: ProviderUpstream, health: OriginWatch): ProviderUpstream {
   return {
-    versions: (address, request) => watched(watch, upstream.versions(address, request)),
-    details: (address, spelling, request) => watched(watch, upstream.details(address, spelling, request)),
+    versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
+    details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
     async release(query, request) {
       try {
-        const claim = await upstream.release(query, request)
-        reportRelease(watch, claim)
-        return claim
+        const metadata = await upstream.release(query, request)
+        reportRelease(health, metadata)
+        return metadata
       } catch (error) {
-        watch.failed(error)
+        health.failed(error)
         throw error
       }
     },
     async openArchive(published, request) {
-      return new WatchedArchive(await watched(watch, upstream.openArchive(published, request)), watch)
+      return new HealthTrackedArchive(await recordOutcome(health, upstream.openArchive(published, request)), health)
     },
   }
 }
 
-/** As `watchProviders`, for modules. */
-export function watchModules(upstream: ModuleUpstream, watch: OriginWatch): ModuleUpstream {
+/** Like `trackProviderUpstreamHealth`, for modules. */
+export function watchModules(upstream: ModuleUpstream, health: OriginWatch): ModuleUpstream {
   return {
-    versions: (address, request) => watched(watch, upstream.versions(address, request)),
-    details: (address, spelling, request) => watched(watch, upstream.details(address, spelling, request)),
-    locate: (address, spelling, request) => watched(watch, upstream.locate(address, spelling, request)),
-    open: (location, request) => watched(watch, upstream.open(location, request)),
-    currentCommit: (location, request) => watched(watch, upstream.currentCommit(location, request)),
+    versions: (address, request) => recordOutcome(health, upstream.versions(address, request)),
+    details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
+    locate: (address, spelling, request) => recordOutcome(health, upstream.locate(address, spelling, request)),
+    open: (location, request) => recordOutcome(health, upstream.open(location, request)),
+    currentCommit: (location, request) => recordOutcome(health, upstream.currentCommit(location, request)),
   }
 }
 
-async function watched<T>(watch: OriginWatch, work: Promise<T>): Promise<T> {
+async function recordOutcome<T>(health: OriginWatch, work: Promise<T>): Promise<T> {
   try {
     const result = await work
-    watch.answered()
+    health.answered()
     return result
   } catch (error) {
-    watch.failed(error)
+    health.failed(error)
     throw error
   }
 }
 
-/** A claim includes the failures of single platforms. */
-function reportRelease(watch: OriginWatch, { platforms }: ReleaseClaim): void {
+/** Release metadata includes the failures of single platforms. */
+function reportRelease(health: OriginWatch, { platforms }: ReleaseClaim): void {
   const failure = platforms.find((platform) => platform.kind === 'failed')
-  if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) watch.answered()
-  else watch.failed(failure.error)
+  if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) health.answered()
+  else health.failed(failure.error)
 }
 
-class WatchedArchive implements ArchiveStream {
+class HealthTrackedArchive implements ArchiveStream {
   readonly #stream: ArchiveStream
-  readonly #watch: OriginWatch
+  readonly #health: OriginWatch
 
-  constructor(stream: ArchiveStream, watch: OriginWatch) {
+  constructor(stream: ArchiveStream, health: OriginWatch) {
     this.#stream = stream
-    this.#watch = watch
+    this.#health = health
   }
 
   get size(): number | undefined {
@@ -68,9 +68,9 @@ class WatchedArchive implements ArchiveStream {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<ArchivePiece, void, undefined> {
     try {
-      for await (const piece of this.#stream) yield piece
+      for await (const chunk of this.#stream) yield chunk
     } catch (error) {
-      this.#watch.failed(error)
+      this.#health.failed(error)
       throw error
     }
   }

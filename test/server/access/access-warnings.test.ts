@@ -37,7 +37,7 @@ const readSuggestion = async () => parse((await askAdmin(mirror, '/stats')).json
 const readBlue = async (claims = {}) =>
   (await mirror.index('blue/widget', { headers: { authorization: `Bearer ${key.jwt(claims)}` } })).status
 
-test("the suggested policy keeps a publishing job to its team's items", async () => {
+test("the policy that an access warning suggests limits a publishing job to its team's providers", async () => {
   const release = { policy: undefined, admin: { role: 'publish', addresses: ['a.example/red/*'] } }
   const others = [{ policy: 'all', claims: { repository: 'b/c', ref: '**' } }, { claims: { repository: 'acme/*' } }]
   await configure([release, ...others])
@@ -46,7 +46,7 @@ test("the suggested policy keeps a publishing job to its team's items", async ()
   expect(await readBlue()).toBe(404)
 })
 
-test('the suggested claim stops only the tokens that lack it', async () => {
+test('the claim that an access warning suggests rejects only the JWTs that lack it', async () => {
   const guests = { claims: { groups: 'guests' } }
   await configure([guests, { policy: 'all', claims: {} }])
   expect(await readBlue()).toBe(200)
@@ -54,7 +54,7 @@ test('the suggested claim stops only the tokens that lack it', async () => {
   expect([await readBlue(), await readBlue({ groups: ['/staff/a'] })]).toEqual([401, 200])
 })
 
-test('the console shows the warnings in effect, and a rejected strict reload before them', async () => {
+test('the console shows a reload that strictAccess rejected, followed by the current access warnings', async () => {
   await configure([{}, { policy: undefined }])
   const { open } = await signIn(mirror, tokenOf('oncall'))
   await configure([{ policy: undefined }, {}], true)
@@ -68,18 +68,21 @@ test('the console shows the warnings in effect, and a rejected strict reload bef
 test.runIf(hasPrograms('terraform')).each([
   [false, [HOST], /Bypassed the mirror: any download from registry.opentofu.org \(not mirrored/],
   [true, [HOST, OPENTOFU], /this mirror does not serve registry.opentofu.org/],
-])('with strictAccess: %s, exec redirects %j and names the hidden registry', async (strictAccess, origins, says) => {
-  await mirror.reload({
-    strictAccess,
-    policy: { providers: { include: `${HOST}/*/*` }, modules: { exclude: '*/*/*/*' } },
-  })
-  expect((await mirror.ask('/v1/client')).json().origins).toEqual(origins)
-  const [client] = findClients()
-  await using laptop = await Laptop.create(client)
-  await laptop.use(mirror)
-  const cwd = await laptop.project({
-    'main.tf.json': JSON.stringify({ terraform: { required_providers: { a: { source: `${OPENTOFU}/acme/a` } } } }),
-  })
-  const { code, stderr } = await laptop.exec([client ? commandOf(client) : '', 'init'], { cwd })
-  expect([code, stderr]).toEqual([1, expect.stringMatching(says)])
-})
+])(
+  'with strictAccess: %s, exec routes %j to the mirror and names the registry that the policy hides',
+  async (strictAccess, origins, message) => {
+    await mirror.reload({
+      strictAccess,
+      policy: { providers: { include: `${HOST}/*/*` }, modules: { exclude: '*/*/*/*' } },
+    })
+    expect((await mirror.ask('/v1/client')).json().origins).toEqual(origins)
+    const [client] = findClients()
+    await using laptop = await Laptop.create(client)
+    await laptop.use(mirror)
+    const cwd = await laptop.project({
+      'main.tf.json': JSON.stringify({ terraform: { required_providers: { a: { source: `${OPENTOFU}/acme/a` } } } }),
+    })
+    const { code, stderr } = await laptop.exec([client ? commandOf(client) : '', 'init'], { cwd })
+    expect([code, stderr]).toEqual([1, expect.stringMatching(message)])
+  },
+)

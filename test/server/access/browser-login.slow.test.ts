@@ -16,7 +16,7 @@ import { as, HOST, startTeamsOrigin, twoTeams } from './two-teams.ts'
 const LINK_KEY = 'planted-key-of-both-mirrors-0123456789'
 const SECRET = 'planted-secret.of_the~web+client'
 
-describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 120_000 }, () => {
+describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120_000 }, () => {
   const resources = new AsyncDisposableStack()
   let provider: Glewlwyd
   let origin: TestOrigin
@@ -128,7 +128,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     },
   )
 
-  test('a wrong state, the code of another browser and a reused code start no session', async () => {
+  test("a wrong OAuth state, another browser's code or a reused code starts no session", async () => {
     const [own, other] = [await authorize('rita'), await authorize('bob')]
     const forged = new URL(other.callback)
     forged.searchParams.set('state', new URL(own.callback).searchParams.get('state') ?? '')
@@ -146,7 +146,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(mirror.logText).not.toContain(new URL(own.callback).searchParams.get('code'))
   })
 
-  test('a signed-in browser that returns from an old sign-in gets the first page', async () => {
+  test('a signed-in browser that revisits an old sign-in callback is redirected to the start page', async () => {
     for (const base of [mirror.url, `${mirror.adminUrl}console/`]) {
       const { callback, cookie } = await authorize('olga', base)
       const session = await open(callback, cookie)
@@ -154,7 +154,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     }
   })
 
-  test('the provider is never asked to post its response', async () => {
+  test('a configured response_mode=form_post is not sent to the OIDC provider', async () => {
     await reconfigure({ login: { parameters: { response_mode: 'form_post' } } })
     expect((await open(`${mirror.url}sso`)).location).toMatch(/^(?!.*response_mode).*state=/)
   })
@@ -165,14 +165,14 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(headers.getSetCookie().slice(0, -1)).toEqual([expect.stringContaining('terramirror-sso-0=; Max-Age=0')])
   })
 
-  test('a person who matches no identity is told so, and only the log has the claim', async () => {
+  test('a user who matches no identity gets 401, and only the log names the required claim', async () => {
     const { status, text, cookie } = await signIn('eve')
     expect([status, cookie.includes('session'), text.includes('groups')]).toEqual([401, false, false])
     expect(text).toContain('ask its operator about eve@acme.example')
     expect(mirror.logText).toContain('red-team requires groups')
   })
 
-  test('a code or a token for another audience is rejected', async () => {
+  test('an authorization code or ID token for another audience is rejected', async () => {
     const { location, cookie } = await open(`${mirror.url}sso`)
     const elsewhere = location.replace('client_id=web', 'client_id=terramirror')
     expect((await open(await provider.authorize(elsewhere, 'rita'), cookie)).status).toBe(400)
@@ -194,11 +194,11 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     'docs/../../other-app',
     'docs/%2e%2e/x',
     'sign-out',
-  ])('the page %s is not opened after signing in', async (next) => {
+  ])('the unsafe return URL %s is replaced by the start page after sign-in', async (next) => {
     expect((await signIn('rita', mirror.url, next)).location).toBe('./')
   })
 
-  test('a session works on every mirror with the same key, and never for the admin listener', async () => {
+  test('a catalog session works on every mirror with the same key, but never on the admin listener', async () => {
     const { callback, cookie: pending } = await authorize('olga')
     const { cookie } = await open(callback.replace(mirror.url, second.url), pending)
     for (const { url } of [mirror, second]) expect((await open(`${url}browse/providers`, cookie)).status).toBe(200)
@@ -226,7 +226,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     }
   })
 
-  test('sessions end when their identity is removed, and when they are signed out; others go on', async () => {
+  test('signing out or removing an identity ends only the affected sessions', async () => {
     const [red, blue, operator] = [
       await signIn('rita'),
       await signIn('bob'),
@@ -249,12 +249,12 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(await statuses()).toEqual([401, 401, 401])
   })
 
-  test("the command's public client and an access token for the mirror work too", async () => {
+  test("browser sign-in works with the CLI's public client and an access token for the mirror", async () => {
     await reconfigure({ audience: RESOURCE, login: { browser: {}, parameters: { resource: RESOURCE } } })
     expect((await open(`${mirror.url}browse/providers`, (await signIn('rita')).cookie)).status).toBe(200)
   })
 
-  test('every way to sign in returns to the page, and the setup page then needs no token', async () => {
+  test('sign-in links return to the requested page, and the setup page then suggests terramirror login', async () => {
     await mirror.reload({ ...configOf(), auth: { ...configOf().auth, anonymous: 'public' } })
     onTestFinished(() => mirror.reload(configOf()))
     const next = 'next=browse%2Fmodules%3Fq%3Dnet'
@@ -267,7 +267,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(setup).toMatch(/rita@acme\.example.*terramirror login\s+terramirror exec/s)
   })
 
-  test('the password dialog opens only on request, and the secret is not published', async () => {
+  test('browsers get the password dialog only on request, and the client secret is never shown', async () => {
     const challengeAt = async (path: string) => (await open(mirror.url + path)).headers.get('www-authenticate')
     expect(await challengeAt('docs/')).not.toContain('Basic')
     expect(await challengeAt('sign-in?token')).toContain('Basic')
@@ -277,7 +277,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect((await mirror.ask('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
   })
 
-  test('a client may be limited to client_secret_basic at a provider that offers both methods', async () => {
+  test('sign-in falls back to client_secret_basic if the OIDC provider rejects client_secret_post', async () => {
     await provider.addClient({
       id: 'basic',
       secret: 'planted',
@@ -288,7 +288,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect((await signIn('rita')).status).toBe(303)
   })
 
-  test('a wrong secret names the setting, and a provider that is down leaves the sign-in page', async () => {
+  test('a wrong client secret names the setting, and an OIDC provider outage shows the sign-in page', async () => {
     await reconfigure({ login: { browser: { clientId: 'web', clientSecret: 'planted-wrong' } } })
     expect((await signIn('rita')).text).toContain('auth.login.browser')
     const { callback, cookie } = await authorize('rita')

@@ -13,7 +13,7 @@ test.each([
   ['git.example.com', 'scm/**', { exclude: ['git.example.com/scm/blue/**'] }, ['scm/red/a/'], ['scm/Blue/', 'other/']],
   ['dev.azure.com', '*/**', { include: ['dev.azure.com/red/**'] }, ['v3/', 'v3/red/'], ['v3/blue/']],
 ])(
-  'at %s with %s and the policy %j, a caller sees only the aliases that it can use',
+  'for the git host %s with %s and the policy %j, the client profile lists only usable aliases',
   async (host, pattern, git, shown, hidden) => {
     const aliases = [undefined, ...shown, ...hidden].map((path, index) => ({
       prefix: `git@alias${index}.example:`,

@@ -11,7 +11,7 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { BASE_ENV } from '../../programs.ts'
 import { as, HOST, tokenOf, twoTeams } from './two-teams.ts'
 
-describe.runIf(gitHttpBackend())('git repositories of two teams', () => {
+describe.runIf(gitHttpBackend())('git access policies for two teams', () => {
   const opened = new AsyncDisposableStack()
   let origin: TestOrigin
   let mirror: TestMirror
@@ -41,29 +41,32 @@ describe.runIf(gitHttpBackend())('git repositories of two teams', () => {
   test.each([
     ['red', 'blue'],
     ['blue', 'red'],
-  ])('%s can clone its own, and %s can neither clone, list nor guess it', async (owner, other) => {
-    await clone(owner, owner)
-    origin.reset()
-    await expect(clone(other, owner)).rejects.toThrow(/does not serve/)
-    for (const [method, end] of [
-      ['GET', 'info/refs?service=git-upload-pack'],
-      ['POST', 'git-upload-pack'],
-    ] as const) {
-      const answers = new Set<string>()
-      for (const name of [`${owner}/net`, `${owner}/absent`, 'gone/net']) {
-        const { status, body } = await mirror.ask(`/git/${HOST}/git/${name}.git/${end}`, as(other, { method }))
-        answers.add(`${status} ${body.toString().replace(name, '')}`)
+  ])(
+    'team %s can clone its repository, and team %s can neither clone it nor tell that it exists',
+    async (owner, other) => {
+      await clone(owner, owner)
+      origin.reset()
+      await expect(clone(other, owner)).rejects.toThrow(/does not serve/)
+      for (const [method, end] of [
+        ['GET', 'info/refs?service=git-upload-pack'],
+        ['POST', 'git-upload-pack'],
+      ] as const) {
+        const responses = new Set<string>()
+        for (const name of [`${owner}/net`, `${owner}/absent`, 'gone/net']) {
+          const { status, body } = await mirror.ask(`/git/${HOST}/git/${name}.git/${end}`, as(other, { method }))
+          responses.add(`${status} ${body.toString().replace(name, '')}`)
+        }
+        expect([...responses]).toEqual([expect.stringMatching(/^404 /)])
       }
-      expect([...answers]).toEqual([expect.stringMatching(/^404 /)])
-    }
-    expect(origin.requests).toEqual([])
-  })
+      expect(origin.requests).toEqual([])
+    },
+  )
 
-  test('git prints why its token is refused', async () => {
+  test('git prints why its token was rejected', async () => {
     await expect(clone('revoked', 'red')).rejects.toThrow(/remote: terramirror: the token was revoked/)
   })
 
-  test('operators see which of the used ones a policy hides', async () => {
+  test('the admin API shows which of the used repositories a policy hides', async () => {
     await clone('red', 'red', `${mirror.url}t/${tokenOf('red')}/`)
     const address = `git::https://${HOST}/git/red/net`
     expect((await askAdmin(mirror, '/policy?policy=blue')).json.items).toContainEqual(

@@ -13,7 +13,7 @@ const key = new IssuerKey('RS256')
 const clock = new TestClock()
 const inSeconds = (seconds: number) => Math.floor(clock.now() / 1_000) + seconds
 const bearer = (jwt: string) => ({ headers: { authorization: `Bearer ${jwt}` } })
-const ask = (at: TestMirror, jwt: string, provider = 'red/widget') => resultOf(at.index(provider, bearer(jwt)))
+const requestIndex = (at: TestMirror, jwt: string, provider = 'red/widget') => resultOf(at.index(provider, bearer(jwt)))
 const keyRequests = () => origin.requests.filter(({ url }) => url === '/keys')
 let origin: TestOrigin
 let mirror: LocalMirror
@@ -43,9 +43,9 @@ function signedWithPublicKey(): string {
   return `${signed}.${createHmac('sha256', secret).update(signed).digest('base64url')}`
 }
 
-describe('the JWT of a job', () => {
-  test('sees what its policy shows, and the log names its own subject for each request', async () => {
-    expect(await ask(mirror, key.jwt(), 'blue/widget')).toBe('404 PROVIDER_NOT_FOUND')
+describe('JWT authentication of CI jobs', () => {
+  test("applies the identity's policy, and logs the JWT's subject with each request", async () => {
+    expect(await requestIndex(mirror, key.jwt(), 'blue/widget')).toBe('404 PROVIDER_NOT_FOUND')
     for (const subject of ['one', 'one', 'one', 'two']) {
       const { headers } = await mirror.index('red/widget', bearer(key.jwt({ sub: subject })))
       const line = () => mirror.logLines.find(({ requestId }) => requestId === headers['x-request-id'])
@@ -58,7 +58,7 @@ describe('the JWT of a job', () => {
     ['no audience', () => key.jwt({ aud: undefined }), /audience/],
     ['another issuer', () => key.jwt({ iss: `${ISSUER}/other` }), /issuer is not configured/],
     ['another owner', () => key.jwt({ repository: 'acme-evil/shop' }), /match no identity/],
-    ['a slash where * stands', () => key.jwt({ repository: 'acme/a/b' }), /match no identity/],
+    ['a slash in the claim part that * should match', () => key.jwt({ repository: 'acme/a/b' }), /match no identity/],
     ['a missing claim', () => key.jwt({ ref: undefined }), /match no identity/],
     ['the algorithm none', () => `${withoutSignature('none')}.`, /algorithm/],
     ['HS256 with the public key', signedWithPublicKey, /algorithm/],
@@ -67,29 +67,31 @@ describe('the JWT of a job', () => {
     ['a future start', () => key.jwt({ nbf: inSeconds(300) }), /not valid yet/],
     ['an unknown key', () => new IssuerKey().jwt(), /key is not among those/],
     ['the signature of another token', () => `${withoutSignature('RS256')}.${key.jwt().split('.')[2]}`, /signature/],
-  ])('is refused with %s, without telling what is expected', async (_, jwt, reason) => {
-    const answer = await mirror.index('red/widget', bearer(jwt()))
-    expect([answer.status, answer.json().error]).toEqual([401, expect.stringMatching(reason)])
-    expect(answer.json().error).not.toMatch(/acme|example/)
+  ])('rejects a JWT with %s, without revealing the expected values', async (_, jwt, reason) => {
+    const response = await mirror.index('red/widget', bearer(jwt()))
+    expect([response.status, response.json().error]).toEqual([401, expect.stringMatching(reason)])
+    expect(response.json().error).not.toMatch(/acme|example/)
   })
 
-  test('may come from a clock that is a little off', async () => {
-    expect(await ask(mirror, key.jwt({ nbf: inSeconds(50), exp: inSeconds(-2) }))).toBe('200')
+  test('tolerates a small clock skew in nbf and exp', async () => {
+    expect(await requestIndex(mirror, key.jwt({ nbf: inSeconds(50), exp: inSeconds(-2) }))).toBe('200')
   })
 
-  test('ends on time although it is remembered, while its links live on', async () => {
+  test('rejects a cached JWT once it expires, while its signed links keep working', async () => {
     const jwt = key.jwt({ exp: inSeconds(300) })
     const { archive } = await linksOf(mirror, `${HOST}/red`, bearer(jwt))
     clock.advance(361_000)
-    expect([await ask(mirror, jwt), await resultOf(mirror.ask(archive))]).toEqual(['401 TOKEN_EXPIRED', '200'])
+    expect([await requestIndex(mirror, jwt), await resultOf(mirror.ask(archive))]).toEqual(['401 TOKEN_EXPIRED', '200'])
   })
 
-  test('gets the first identity that matches, or else counts as anonymous if that is allowed', async () => {
+  test('uses the first identity that a JWT matches, or else anonymous access if that is allowed', async () => {
     const rest = identityEntry(origin, { name: 'rest', claims: { groups: 'dev', id: 7 }, policy: 'blue' })
     await using own = await start({ identities: [identityEntry(origin), rest], anonymous: 'public' })
     const sees = (claims: object) =>
       Promise.all(
-        ['red', 'blue', 'acme'].map(async (name) => (await ask(own, key.jwt(claims), `${name}/widget`)) === '200'),
+        ['red', 'blue', 'acme'].map(
+          async (name) => (await requestIndex(own, key.jwt(claims), `${name}/widget`)) === '200',
+        ),
       )
     expect(await sees({ groups: ['ops', 'dev'], id: '7' })).toEqual([true, false, true])
     expect(await sees({ groups: ['ops', 'dev'], id: '7', ref: 'tag' })).toEqual([false, true, true])
@@ -98,82 +100,82 @@ describe('the JWT of a job', () => {
     expect(keyRequests()).toHaveLength(1)
   })
 
-  test('is rejected instead of anonymous if it is meant for the mirror but cannot be verified', async () => {
+  test('rejects an unverifiable JWT that is meant for the mirror, instead of treating it as anonymous', async () => {
     await using own = await start({ anonymous: 'public' })
-    expect(await ask(own, key.jwt())).toBe('200')
+    expect(await requestIndex(own, key.jwt())).toBe('200')
     origin.fault({ host: ISSUER_HOST }, { status: 500 })
     const rotated = new IssuerKey()
     for (const jwt of [rotated.jwt(), rotated.jwt({}, { kid: undefined }), key.jwt({ nbf: inSeconds(300) })])
-      expect(await ask(own, jwt, 'acme/widget')).toBe('401 TOKEN_REFUSED')
+      expect(await requestIndex(own, jwt, 'acme/widget')).toBe('401 TOKEN_REFUSED')
     for (const claims of [{ aud: 'the origin' }, { iss: `${ISSUER}/other` }])
-      expect(await ask(own, rotated.jwt(claims), 'acme/widget')).toBe('200')
+      expect(await requestIndex(own, rotated.jwt(claims), 'acme/widget')).toBe('200')
   })
 })
 
-describe('the keys of an issuer', () => {
-  test('follow a rotation at once, but unknown key ids cause only one request a minute', async () => {
+describe('OIDC issuer keys', () => {
+  test('a key rotation is picked up immediately, but unknown key ids cause only one fetch a minute', async () => {
     const now = clock.now()
     let aheadMs = 0
     const config = twoTeams({ identities: [identityEntry(origin)] })
     await using own = await startMirror({ origin, now: () => now + aheadMs, config })
-    expect(await ask(own, key.jwt())).toBe('200')
-    expect(await ask(own, new IssuerKey().publishAt(origin).jwt())).toBe('200')
+    expect(await requestIndex(own, key.jwt())).toBe('200')
+    expect(await requestIndex(own, new IssuerKey().publishAt(origin).jwt())).toBe('200')
     const third = new IssuerKey().publishAt(origin)
-    for (const each of [key, third, third]) expect(await ask(own, each.jwt())).toBe('401 TOKEN_REFUSED')
+    for (const each of [key, third, third]) expect(await requestIndex(own, each.jwt())).toBe('401 TOKEN_REFUSED')
     expect(keyRequests()).toHaveLength(2)
     aheadMs = 60_000
-    expect(await ask(own, third.jwt())).toBe('200')
+    expect(await requestIndex(own, third.jwt())).toBe('200')
   })
 
-  test('stop working after the issuer has withdrawn them, also for a remembered token', async () => {
+  test('a key that the issuer has withdrawn stops working, even for a cached JWT', async () => {
     await using own = await start()
     const jwt = key.jwt()
-    expect(await ask(own, jwt)).toBe('200')
+    expect(await requestIndex(own, jwt)).toBe('200')
     new IssuerKey().publishAt(origin)
     const later = () => {
       clock.advance(10 * 60_000)
-      return ask(own, jwt)
+      return requestIndex(own, jwt)
     }
     await expect.poll(later, { interval: 200 }).toBe('401 TOKEN_REFUSED')
   })
 
   test.each([{ status: 500 }, { hang: true as const }, { body: '{"keys":[{"kty":"EC"}]}' }])(
-    'stay in use while the issuer answers %j, also after a restart',
-    async (behaviour) => {
+    'cached issuer keys stay in use while the issuer responds with %j, even after a restart',
+    async (behavior) => {
       await using own = await start()
-      expect(await ask(own, key.jwt())).toBe('200')
-      origin.fault({ host: ISSUER_HOST, when: ({ url }) => url === '/keys' }, behaviour)
+      expect(await requestIndex(own, key.jwt())).toBe('200')
+      origin.fault({ host: ISSUER_HOST, when: ({ url }) => url === '/keys' }, behavior)
       clock.advance(11 * 60_000)
-      expect(await ask(own, key.jwt())).toBe('200')
+      expect(await requestIndex(own, key.jwt())).toBe('200')
       await own.restart()
-      expect(await ask(own, key.jwt())).toBe('200')
+      expect(await requestIndex(own, key.jwt())).toBe('200')
     },
   )
 
-  test('are an outage, not a wrong token, until they have been loaded once', async () => {
+  test("a JWT gets 503, not 401, until the issuer's keys have been loaded once", async () => {
     await using own = await start()
     origin.fault({ host: ISSUER_HOST, times: 1 }, { status: 500 })
-    expect(await ask(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
+    expect(await requestIndex(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
     clock.advance(5_000)
-    expect(await ask(own, key.jwt())).toBe('200')
+    expect(await requestIndex(own, key.jwt())).toBe('200')
   })
 
-  test('are fetched with the current content of tokenFile', async () => {
+  test('issuer keys are fetched with the current content of tokenFile', async () => {
     const tokenFile = join(mirror.folder, 'token')
     await writeFile(tokenFile, 'first\n')
     await using own = await start({ identities: [identityEntry(origin, { tokenFile })] })
     await writeFile(tokenFile, 'second\n')
-    await ask(own, key.jwt())
+    await requestIndex(own, key.jwt())
     expect(keyRequests()[0]?.headers.authorization).toBe('Bearer second')
   })
 
-  test('come from a file in sealed mode, which opens no connection for them', async () => {
+  test('a sealed mirror reads issuer keys from a file, and never connects to the issuer', async () => {
     await using own = await start({}, { mode: 'sealed' })
-    expect(await ask(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
+    expect(await requestIndex(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
     await writeFile(join(own.folder, 'jwks.json'), `\uFEFF${JSON.stringify(key.keySet)}\r\n`)
     await own.reload({ ...twoTeams({ identities: [identityEntry(origin, { keys: './jwks.json' })] }), mode: 'sealed' })
-    expect(await ask(own, key.jwt())).toBe('404 NOT_CACHED')
-    expect(await ask(own, new IssuerKey().jwt())).toBe('401 TOKEN_REFUSED')
+    expect(await requestIndex(own, key.jwt())).toBe('404 NOT_CACHED')
+    expect(await requestIndex(own, new IssuerKey().jwt())).toBe('401 TOKEN_REFUSED')
     expect(origin.connections).toBe(0)
   })
 })

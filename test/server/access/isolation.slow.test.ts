@@ -35,7 +35,7 @@ beforeAll(async () => {
 afterAll(() => opened.disposeAsync())
 
 /** Every path that leads to something in a namespace. */
-async function pathsOf(namespace: string, owner: string): Promise<string[]> {
+async function listPaths(namespace: string, owner: string): Promise<string[]> {
   const paths = [
     ...Object.values(documentsOf(namespace)),
     ...Object.values(await linksOf(mirror, namespace, as(owner))).map(unsigned),
@@ -46,39 +46,42 @@ async function pathsOf(namespace: string, owner: string): Promise<string[]> {
   return [...new Set([...paths, ...byOwnHost])]
 }
 
-/** All of an answer, except for what differs between any two. */
-function describeAnswer({ status, headers, body }: Answer): string {
+/** Serializes a response, without the parts that differ between any two responses. */
+function describeResponse({ status, headers, body }: Answer): string {
   const { date: _, 'content-length': __, 'x-request-id': id, ...rest } = headers
   return JSON.stringify([status, rest, body.toString().replace(String(id), '')])
 }
 
-describe('of two teams', () => {
+describe('isolation between two teams', () => {
   test.each([
     { owner: 'red', other: 'blue', namespace: `${HOST}/red`, from: '/red/', to: '/absent/' },
     { owner: 'blue', other: 'red', namespace: `${HOST}/blue`, from: '/blue/', to: '/absent/' },
     { owner: 'red', other: 'blue', namespace: `${RED_HOST}/red`, from: RED_HOST, to: 'absent.example.test' },
-  ])('$other cannot tell $namespace from what does not exist', async ({ owner, other, namespace, from, to }) => {
-    const config = twoTeams()
-    // The origin is really asked for this namespace, and does not have it.
-    for (const { providers, modules } of Object.values(config.policies)) {
-      providers.include.push(`${HOST}/absent/*`)
-      modules.include.push(`${HOST}/absent/*/*`)
-    }
-    await mirror.reload({ ...config, defaultOrigin: HOST })
-    for (const path of await pathsOf(namespace, owner)) {
-      await mirror.ask(path, as(owner))
-      const { status, headers } = await mirror.ask(path, as(owner))
-      expect(status, path).toBeLessThan(300)
-      const asks: Ask[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
-      for (const ask of [...asks, { headers: { 'if-none-match': headers.etag ?? '*' } }]) {
-        const hidden = describeAnswer(await mirror.ask(path, as(other, ask)))
-        const absent = describeAnswer(await mirror.ask(path.replace(from, to), as(other, ask)))
-        expect(hidden.replaceAll(from, to), path).toBe(absent)
+  ])(
+    'team $other cannot distinguish $namespace from a namespace that does not exist',
+    async ({ owner, other, namespace, from, to }) => {
+      const config = twoTeams()
+      // The origin is really queried for this namespace, and does not have it.
+      for (const { providers, modules } of Object.values(config.policies)) {
+        providers.include.push(`${HOST}/absent/*`)
+        modules.include.push(`${HOST}/absent/*/*`)
       }
-    }
-  })
+      await mirror.reload({ ...config, defaultOrigin: HOST })
+      for (const path of await listPaths(namespace, owner)) {
+        await mirror.ask(path, as(owner))
+        const { status, headers } = await mirror.ask(path, as(owner))
+        expect(status, path).toBeLessThan(300)
+        const variants: Ask[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
+        for (const options of [...variants, { headers: { 'if-none-match': headers.etag ?? '*' } }]) {
+          const hidden = describeResponse(await mirror.ask(path, as(other, options)))
+          const absent = describeResponse(await mirror.ask(path.replace(from, to), as(other, options)))
+          expect(hidden.replaceAll(from, to), path).toBe(absent)
+        }
+      }
+    },
+  )
 
-  test('one causes no request to an origin for what only the other may see, and the log has the reason', async () => {
+  test("a request for another team's item never reaches the origin, and the log has the reason", async () => {
     origin.reset()
     for (const path of Object.values(documentsOf(`${HOST}/red`))) {
       await mirror.ask(path.replace(/widget|net/, 'cold'), as('blue'))
@@ -87,24 +90,27 @@ describe('of two teams', () => {
     expect(mirror.logText).toContain('hidden by policies.blue.providers: no pattern includes it')
   })
 
-  test.each(['/', '/nothing'])('each sees only its own origins on the page at %s, and no totals', async (path) => {
-    const page = async (team: string) =>
-      `${(await mirror.ask(path, as(team, { headers: { accept: 'text/html' } }))).body}`
-    expect(await page('red')).toContain(RED_HOST)
-    expect(await page('blue')).not.toMatch(new RegExp(`${RED_HOST}|packages? cached`))
-  })
+  test.each(['/', '/nothing'])(
+    'the page at %s shows a team only its own origins, and no cache totals',
+    async (path) => {
+      const page = async (team: string) =>
+        `${(await mirror.ask(path, as(team, { headers: { accept: 'text/html' } }))).body}`
+      expect(await page('red')).toContain(RED_HOST)
+      expect(await page('blue')).not.toMatch(new RegExp(`${RED_HOST}|packages? cached`))
+    },
+  )
 
-  test('none gets an answer that a shared cache may store', async () => {
+  test('with auth, responses are marked private or no-store, so that shared caches cannot store them', async () => {
     const links = Object.values(await linksOf(mirror, `${HOST}/red`, as('red')))
-    for (const path of [...(await pathsOf(`${HOST}/red`, 'red')), ...links, '/', '/.well-known/terraform.json']) {
-      for (const ask of [
+    for (const path of [...(await listPaths(`${HOST}/red`, 'red')), ...links, '/', '/.well-known/terraform.json']) {
+      for (const options of [
         as('red'),
         as('red', { method: 'HEAD' }),
         as('red', { headers: { range: 'bytes=0-1' } }),
         as('blue'),
         {},
       ]) {
-        expect((await mirror.ask(path, ask)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
+        expect((await mirror.ask(path, options)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
       }
     }
   })
@@ -112,8 +118,8 @@ describe('of two teams', () => {
 
 test.each([
   ['without auth passes an archive on to the next caller', {}, 200],
-  ['with auth does not', twoTeams(), 401],
-])('a shared cache in front of a mirror %s', async (_, config, status) => {
+  ['with auth does not pass an archive on to the next caller', twoTeams(), 401],
+])('a shared HTTP cache in front of a mirror %s', async (_, config, status) => {
   await using stack = new AsyncDisposableStack()
   const agent = stack.adopt(new Agent({ connect: { ca: mirror.caPem } }), (each) => each.close())
   const dispatcher = agent.compose(interceptors.cache({ type: 'shared' }))
@@ -130,12 +136,12 @@ test.each([
 })
 
 describe('a policy', () => {
-  test('hides versions in the details of another version too', async () => {
+  test('also removes hidden versions from the version details response', async () => {
     await mirror.reload({ policy: { preReleases: false } })
     expect((await mirror.ask(`/v1/providers/${HOST}/red/widget/1.0.0`)).json().versions).toEqual(['1.0.0', '1.1.0'])
   })
 
-  test('cannot be avoided by another letter case', async () => {
+  test('cannot be bypassed by changing the letter case of a module address', async () => {
     origin.publishModule({ module: 'RED/net/aws', version: '1.0.0', location: '/files/net.zip' })
     await mirror.reload({ policy: { modules: { exclude: [`${HOST}/red/*/*`] } } })
     expect((await mirror.ask(documentsOf(`${HOST}/RED`).moduleVersions)).status).toBe(404)
@@ -183,7 +189,7 @@ describe('a policy', () => {
     return !enforce || (isSelected && fits && (preReleases || version !== '2.0.0-rc1'))
   }
 
-  test('never lets out what it hides, and always what it shows, for random policies and requests', async () => {
+  test('serves exactly the versions that it allows, for random policies and requests', async () => {
     const anyRequest = fc.tuple(fc.constantFrom('red', 'blue'), fc.nat(2), fc.constantFrom(...VERSIONS))
     const tokens = { red: tokenEntry('red', { policy: 'red' }), blue: tokenEntry('blue', { policy: 'blue' }) }
     const outcomes = new Set<boolean>()

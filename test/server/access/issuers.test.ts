@@ -41,7 +41,7 @@ async function verify(identities: Identities, token: string) {
   return decision
 }
 
-describe('a claim', () => {
+describe('JWT claim matching', () => {
   const kubernetes = { 'kubernetes.io': { namespace: 'ci', serviceaccount: { name: 'runner' } } }
   test.each([
     ['GitHub Actions', 'sub', 'repo:acme@1/*:ref:**', { sub: 'repo:acme@1/shop@2:ref:refs/heads/main' }],
@@ -52,17 +52,17 @@ describe('a claim', () => {
     ['Keycloak', '/resource_access/a~1b/roles', 'x', { resource_access: { 'a/b': { roles: ['x'] } } }],
     ['Kubernetes', 'kubernetes.io.serviceaccount.name', 'runner', kubernetes],
     ['Kubernetes', '/kubernetes.io/namespace', 'ci', kubernetes],
-  ])('of %s is found as %s', (_, name, pattern, claims) => {
+  ])('finds the %s claim %s', (_, name, pattern, claims) => {
     expect(findUnmatched({ [name]: pattern }, claims)).toEqual([])
     expect(findUnmatched({ [name]: 'other' }, claims)).toHaveLength(1)
   })
 
   test.each(['a', 'a.b.c', 'a.b.length', 'constructor.name', '/a/toString', '/', '.', 'nothing.x'])(
-    'that is missing or an object matches no pattern: %s',
+    'matches no pattern if the claim is missing or an object: %s',
     (name) => expect(findUnmatched({ [name]: '**' }, { a: { b: 'text' }, nothing: null })).toHaveLength(1),
   )
 
-  test('ignores case only in the ASCII letters of an address', () => {
+  test('ignores case only for ASCII letters in the email and upn claims', () => {
     const patterns = { email: 'kim@*.Example', upn: 'kim@*.Example', sub: 'kim@*.Example' }
     const unmatched = (text: string) =>
       findUnmatched(patterns, { email: text, upn: text, sub: text }).map(([name]) => name)
@@ -70,25 +70,25 @@ describe('a claim', () => {
     expect(unmatched('\u212Aim@acme.example')).toEqual(['email', 'upn', 'sub'])
   })
 
-  test('at the top level takes precedence over a nested one', () => {
+  test('prefers a top-level claim with a dotted name to a nested claim', () => {
     expect(findUnmatched({ 'a.b': 'nested' }, { 'a.b': 'top', a: { b: 'nested' } })).toHaveLength(1)
   })
 })
 
-describe('a key set', () => {
+describe('JSON Web Key Sets', () => {
   const modulus = Buffer.from(jwk.n ?? '', 'base64url')
   test.each<[string, unknown[]]>([
     ['the same key twice', [jwk, jwk]],
     ['two keys with one id', [other, jwk]],
     ['one id for several algorithms', ['RS512', 'RS256'].map((alg) => ({ ...jwk, alg }))],
-    ['entries that are no usable keys', [null, { kid: 'a' }, { kty: 'AKP' }, { kty: 'oct', k: 'AA' }, jwk]],
+    ['unusable entries', [null, { kid: 'a' }, { kty: 'AKP' }, { kty: 'oct', k: 'AA' }, jwk]],
     ['empty members', [{ ...jwk, alg: '', use: null, key_ops: null, x5c: [], crv: null }]],
     ['the operations of the private key', [{ ...jwk, key_ops: ['sign', 'verify'] }]],
     [
       'a padded modulus with a leading zero',
       [{ ...jwk, n: Buffer.concat([Buffer.of(0), modulus]).toString('base64') }],
     ],
-  ])('works with %s', async (_, keys) => {
+  ])('a JWT is verified against a key set with %s', async (_, keys) => {
     const identities = identitiesWith([keys])
     for (const header of [{}, { kid: undefined }]) expect(await verify(identities, key.jwt({}, header))).toBeDefined()
     const forged = key.jwt().replace(/[^.]*$/, key.jwt().split('.')[2] ?? '')
@@ -96,7 +96,7 @@ describe('a key set', () => {
     await expect(verify(identities, key.jwt({ aud: 'other' }))).rejects.toThrow('another audience')
   })
 
-  test('works with a key that is only a certificate', async () => {
+  test('a JWT is verified against a key that is published only as an x5c certificate', async () => {
     const issued = await (await createTestAuthority()).issue(['issuer.test'])
     const x5c = [new X509Certificate(issued.cert).raw.toString('base64')]
     const unsigned = new SignJWT({ iss: ISSUER, aud: AUDIENCE, exp: inSeconds(60) }).setProtectedHeader({
@@ -108,14 +108,14 @@ describe('a key set', () => {
   })
 
   test.each([{ use: 'enc' }, { key_ops: ['encrypt'] }, { alg: 'RS512' }, { d: 'AQAB' }])(
-    'never verifies with a key that has %j',
+    'a key that has %j is never used to verify a JWT',
     async (more) => {
       const identities = identitiesWith([[other, { ...jwk, ...more }]])
       await expect(verify(identities, key.jwt())).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
     },
   )
 
-  test('is loaded again if the issuer has replaced a key and kept its id', async () => {
+  test('the key set is reloaded if the issuer has replaced a key but kept its id', async () => {
     const before = new IssuerKey()
     const identities = identitiesWith([[other, before.publicKey.export({ format: 'jwk' })], [jwk]])
     expect(await verify(identities, before.jwt({}, { kid: undefined }))).toBeDefined()
@@ -123,7 +123,7 @@ describe('a key set', () => {
   })
 })
 
-describe('stored keys', () => {
+describe('stored issuer keys', () => {
   const usual = { issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 0, allowPrivateAddresses: false }
   function issuersWith(stored: Map<string, unknown>, published?: () => object, fleet?: IssuersParts['fleet']): Issuers {
     const records = {
@@ -138,20 +138,23 @@ describe('stored keys', () => {
     [{ keysUrl: 'https://red.test/keys' }, { keysUrl: 'https://blue.test/keys' }],
     [{ address: 'red.test:443' }, { address: 'blue.test:443' }],
     [{}, { address: 'blue.test:443' }],
-  ])('of two clusters with one issuer name stay apart after a restart: %j, %j', async (first, second) => {
-    const [red, blue] = [
-      { ...usual, name: 'red', ...first },
-      { ...usual, name: 'blue', ...second },
-    ]
-    const stored = new Map()
-    await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, [red, blue])
-    await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, [red, blue])
-    const restarted = await issuersWith(stored).open([red, blue])
-    expect(await verify(restarted, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
-  })
+  ])(
+    'the keys of two clusters with the same issuer name stay separate after a restart: %j, %j',
+    async (first, second) => {
+      const [red, blue] = [
+        { ...usual, name: 'red', ...first },
+        { ...usual, name: 'blue', ...second },
+      ]
+      const stored = new Map()
+      await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, [red, blue])
+      await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, [red, blue])
+      const restarted = await issuersWith(stored).open([red, blue])
+      expect(await verify(restarted, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+    },
+  )
 
   test.each([undefined, { keys: [other] }])(
-    'of a cluster that is down lock out another cluster only for claims that match both (%#)',
+    "one cluster's outage blocks another cluster's JWT only if it matches both identities (%#)",
     async (stored) => {
       const withKeys = (config: IdentityConfig, known?: KeySet) => {
         const load = () => Promise.reject(new Error('down'))
@@ -168,7 +171,7 @@ describe('stored keys', () => {
   test.each([
     ['another cluster', [jwk], { result: 'yes', identity: { name: 'blue' } }],
     ['the same signer', [other, jwk], { result: 'undecided', identity: { name: 'red' } }],
-  ])('in a sealed mirror are compared with the key file of %s', async (_, keys, decision) => {
+  ])('a sealed mirror compares its stored issuer keys with the key file of %s', async (_, keys, decision) => {
     const red = { ...usual, name: 'red' }
     const all = [red, { ...usual, name: 'blue', keys: 'blue.json' }]
     await writeFile('blue.json', JSON.stringify({ keys }))
@@ -177,7 +180,7 @@ describe('stored keys', () => {
     expect(await (await issuersWith(stored).open(all)).decide(key.jwt())).toMatchObject(decision)
   })
 
-  test("are loaded once more for another cluster's new key, and not for each token", async () => {
+  test("a cluster's keys are reloaded once when another cluster has a new key, not for each JWT", async () => {
     const [red, blue] = [vi.fn(async () => ({ keys: [other] })), vi.fn(async () => ({ keys: [jwk] }))]
     const parts = { issuer: ISSUER, known: undefined, now: () => 1e12, log: silentLog() }
     const all = Object.entries({ red, blue }).map(([name, load]) => ({
@@ -190,7 +193,7 @@ describe('stored keys', () => {
     expect(red).toHaveBeenCalledTimes(2)
   })
 
-  test('of another replica count only while the issuer is down', async () => {
+  test('issuer keys that another replica shared are used only while the issuer is down', async () => {
     let inBucket: KeySet | undefined
     const fleet = {
       find: async () => inBucket,
@@ -208,7 +211,7 @@ describe('stored keys', () => {
       await expect(verifyAtNewReplica(withdrawn)).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
   })
 
-  test('under the name of the issuer alone count only if its identities have one address', async () => {
+  test("keys stored under the issuer's name alone are used only if all its identities share one address", async () => {
     const issuers = issuersWith(new Map([[`issuers,${hash('sha256', ISSUER)}`, { keys: [jwk] }]]))
     const red = { ...usual, name: 'red', address: 'red.test:443' }
     expect(await issuers.findStoredKeys(red, [red])).toBeDefined()
@@ -216,7 +219,7 @@ describe('stored keys', () => {
   })
 })
 
-describe('leeway', () => {
+describe("an identity's leeway", () => {
   const identities = identitiesWith(
     [[jwk]],
     [
@@ -225,7 +228,7 @@ describe('leeway', () => {
     ],
   )
 
-  test('extends the expiry for its own identity', async () => {
+  test("leeway extends a JWT's expiry for the identity that sets it", async () => {
     const exp = inSeconds(-1_800)
     const verified = await verify(identities, key.jwt({ exp }))
     expect(verified).toMatchObject({ identity: { name: 'patient' }, validUntil: (exp + 3_600) * 1_000 })
@@ -234,7 +237,7 @@ describe('leeway', () => {
     })
   })
 
-  test('neither moves an expired token to a later identity nor admits a token early', async () => {
+  test('leeway neither passes an expired JWT to a later identity nor accepts a JWT before its nbf', async () => {
     await expect(verify(identities, key.jwt({ ref: 'strict', exp: inSeconds(-1) }))).rejects.toThrow('has expired')
     await expect(verify(identities, key.jwt({ nbf: inSeconds(1_800) }))).rejects.toThrow('not valid yet')
   })
@@ -243,7 +246,7 @@ describe('leeway', () => {
 describe('a running mirror', () => {
   const opened = new AsyncDisposableStack()
   const bearer = (jwt: string) => ({ headers: { authorization: `Bearer ${jwt}` } })
-  const ask = (jwt: string) => resultOf(mirror.index('red/widget', bearer(jwt)))
+  const requestIndex = (jwt: string) => resultOf(mirror.index('red/widget', bearer(jwt)))
   const groups = (length: number) => ({ groups: Array.from({ length }, (_, n) => `acme/platform/team-${n}/modules`) })
   let origin: TestOrigin
   let mirror: LocalMirror
@@ -262,22 +265,22 @@ describe('a running mirror', () => {
   })
   afterAll(() => opened.disposeAsync())
 
-  test('accepts an issuer whose discovery document adds a slash, and one without discovery', async () => {
-    expect([await ask(key.jwt()), await ask(key.jwt({ iss: 'not-a-url', exp: inSeconds(-600) }))]).toEqual([
-      '200',
-      '200',
-    ])
+  test('accepts an issuer whose discovery document adds a trailing slash, and an issuer without discovery', async () => {
+    expect([
+      await requestIndex(key.jwt()),
+      await requestIndex(key.jwt({ iss: 'not-a-url', exp: inSeconds(-600) })),
+    ]).toEqual(['200', '200'])
   })
 
-  test('accepts a token with a thousand groups, and names the limit for a larger one', async () => {
-    expect(await ask(key.jwt(groups(1_000)))).toBe('200')
+  test('accepts a JWT with 1,000 groups, and responds to a larger JWT with 431 and the header limit', async () => {
+    expect(await requestIndex(key.jwt(groups(1_000)))).toBe('200')
     const { status, body } = await mirror.index('red/widget', bearer(key.jwt(groups(5_000))))
     expect([status, body.toString()]).toEqual([431, expect.stringContaining('limit is 65536 bytes')])
     expect(mirror.logLines.filter((line) => line.status === 431)).toHaveLength(1)
   })
 
-  test('shows an audience only to the team of its identity', async () => {
-    const shown = async (ask: object) => (await mirror.ask('/', ask)).body.includes(AUDIENCE)
+  test("shows an identity's audience on the setup page only to that identity's team", async () => {
+    const shown = async (options: object) => (await mirror.ask('/', options)).body.includes(AUDIENCE)
     expect([await shown(as('red')), await shown(bearer(key.jwt())), await shown(as('blue'))]).toEqual([
       true,
       true,

@@ -36,20 +36,20 @@ async function use(paths = links, at: TestMirror = mirror): Promise<string> {
   return [...results].join()
 }
 
-describe('a link', () => {
-  test('works without credentials, also after a restart', async () => {
+describe('signed download links', () => {
+  test('a signed link works without credentials, even after a restart', async () => {
     expect(await use()).toBe('200')
     await mirror.restart()
     expect(await use()).toBe('200')
   })
 
-  test('has one signature for all platforms', async () => {
+  test('the links to all platforms of a version share one signature', async () => {
     const text = (await mirror.version('red/widget', '1.0.0', as('red'))).body.toString()
     const [first, ...others] = text.match(/~[^/]+/g) ?? []
     expect(others).toEqual([first])
   })
 
-  test('is refused with any other character at any place', () => {
+  test('a signed link is rejected if any character is changed', () => {
     const signer = new SignedLinks({ keys: [OLD_KEY], validForMs: 60_000, now: () => 1e12 })
     const owners = new Map(['red', 'rex'].map((name) => [name, { name, fingerprint: '' }]))
     const { segment } = signer.sign({ name: 'red', fingerprint: '' }, 'scope')
@@ -67,11 +67,11 @@ describe('a link', () => {
     ['another provider or module', '/red/', '/acme/'],
     ['another owner', '~red', '~blue'],
     ['a later expiry', '~red.', '~red.1'],
-  ])('is refused for %s', async (_, from, to) => {
+  ])('a signed link is rejected if it is edited to have %s', async (_, from, to) => {
     expect(await use(links.map((link) => link.replace(from, to)))).toBe('403 LINK_INVALID')
   })
 
-  test('opens no document, which would have new links, and no page', async () => {
+  test('a signed link grants no access to metadata or HTML pages', async () => {
     const [segment] = /~[^/]+/.exec(links[0] ?? '') ?? []
     const documents = Object.values(documentsOf(`${HOST}/red`))
     for (const path of [...documents, ...documents]) await mirror.ask(path, as('red'))
@@ -80,14 +80,14 @@ describe('a link', () => {
     expect(await resultOf(page)).toBe('404 ROUTE_NOT_FOUND')
   })
 
-  test('expires after an hour', async () => {
+  test('a signed link expires after an hour', async () => {
     clock.advance(50 * 60_000)
     expect(await use()).toBe('200')
     clock.advance(10 * 60_000)
     expect(await use()).toBe('403 LINK_EXPIRED')
   })
 
-  test('is renewed in a document that is otherwise still current', async () => {
+  test('cached metadata that is still fresh gets new signed links when the old links expire', async () => {
     await using own = await startMirror({
       origin,
       now: clock.now,
@@ -103,12 +103,12 @@ describe('a link', () => {
     ['is removed', undefined, '403 LINK_INVALID'],
     ['is replaced under the same name', tokenEntry('new'), '403 LINK_INVALID'],
     ['gets another policy', tokenEntry('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
-  ])('stops working when its token %s', async (_, red, result) => {
+  ])('a signed link stops working when its token %s', async (_, red, result) => {
     await mirror.reload(twoTeams({ tokens: { red } }))
     expect(await use()).toBe(result)
   })
 
-  test('survives a rotation for as long as the old key is listed', async () => {
+  test('a signed link survives a key rotation for as long as the old key is listed', async () => {
     await getLinks(twoTeams({ linkKey: OLD_KEY }))
     const old = links
     await getLinks(twoTeams({ linkKey: [NEW_KEY, OLD_KEY] }))
@@ -117,7 +117,7 @@ describe('a link', () => {
     expect([await use(old), await use()]).toEqual(['403 LINK_INVALID', '200'])
   })
 
-  test('works at a second mirror only if that has the same key', async () => {
+  test('a signed link works at a second mirror only if that mirror has the same key', async () => {
     await using second = await startMirror({ origin, now: clock.now, config: twoTeams({ linkKey: OLD_KEY }) })
     await linksOf(second, `${HOST}/red`, as('red'))
     expect(await use(links, second)).toBe('403 LINK_INVALID')

@@ -31,10 +31,10 @@ const setups = fc.record({
   browser: fc.constantFrom('catalog', 'console'),
 })
 type Setup = (typeof setups extends fc.Arbitrary<infer T> ? T : never) & { strictAccess: boolean }
-type Door = 'download' | 'admin' | Setup['browser']
+type EntryPoint = 'download' | 'admin' | Setup['browser']
 
 const USUAL = { source: 'url', policy: 'red', leeway: '60s', isAdmin: false, omitsCa: false } as const
-/** Few generated setups have so much to gain. */
+/** A narrow identity before a wide one. Few generated setups let a fault grant this much extra access. */
 const narrowThenWide = (source: 'discovery' | 'url'): Omit<Setup, 'strictAccess'> => ({
   identities: [
     { ...USUAL, claims: MATCHING[0] ?? {}, source },
@@ -138,13 +138,13 @@ function findIdentity({ identities }: Setup) {
 }
 
 /** What the manual promises if nothing is broken. */
-function predict(setup: Setup, door: Door): Outcome {
+function predict(setup: Setup, entryPoint: EntryPoint): Outcome {
   const { identities, anonymous, strictAccess } = setup
   const found = findIdentity(setup)
-  if (door === 'admin' || door === 'console') return { access: found?.isAdmin ? ['admin'] : [] }
+  if (entryPoint === 'admin' || entryPoint === 'console') return { access: found?.isAdmin ? ['admin'] : [] }
   if (found) return { who: `id${identities.indexOf(found)}`, access: NAMESPACES[found.policy] }
   const isVerified = identities.some(({ source }) => source !== 'cluster')
-  const isAnonymous = door === 'download' && anonymous !== 'refuse' && isVerified && !strictAccess
+  const isAnonymous = entryPoint === 'download' && anonymous !== 'refuse' && isVerified && !strictAccess
   return isAnonymous ? { who: 'anonymous', access: NAMESPACES[anonymous] } : REJECTED
 }
 
@@ -171,9 +171,11 @@ async function signIn(url: string, fault: Fault): Promise<{ cookie: string } | u
   return session.ok ? { cookie: session.cookie } : undefined
 }
 
-async function observe(door: Door, fault: Fault): Promise<Outcome> {
-  const url = { admin: `${mirror.adminUrl}admin/api/v1/pins`, console: `${mirror.adminUrl}console/` }[door as string]
-  const isBrowser = door === 'catalog' || door === 'console'
+async function observe(entryPoint: EntryPoint, fault: Fault): Promise<Outcome> {
+  const url = { admin: `${mirror.adminUrl}admin/api/v1/pins`, console: `${mirror.adminUrl}console/` }[
+    entryPoint as string
+  ]
+  const isBrowser = entryPoint === 'catalog' || entryPoint === 'console'
   const headers = isBrowser ? await signIn(url ?? mirror.url, fault) : { authorization: `Bearer ${issue(fault)}` }
   if (url !== undefined) return { access: headers && (await get(url, headers)).ok ? ['admin'] : [] }
   return headers ? await download(headers) : REJECTED
@@ -190,15 +192,15 @@ async function download(headers: Record<string, string>): Promise<Outcome> {
   return { who: JSON.parse(profile.text).identity ?? 'anonymous', access }
 }
 
-async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<void> {
+async function expectNoExtraAccess(setup: Setup, name: string, fault: Fault): Promise<void> {
   const movesOn = fault.mayBecome === 'a later identity'
   if (movesOn && !setup.strictAccess) return
   aheadMs += fault.clockMs ?? 0
-  for (const door of ['download', 'admin', setup.browser] as const) {
-    const [usual, { who, access }] = [predict(setup, door), await observe(door, fault)]
+  for (const entryPoint of ['download', 'admin', setup.browser] as const) {
+    const [usual, { who, access }] = [predict(setup, entryPoint), await observe(entryPoint, fault)]
     if (who === 'anonymous' && fault.mayBecome === who && !setup.strictAccess) continue
-    expect(usual.access, `${name}, ${door}`).toEqual(expect.arrayContaining(access))
-    if (!movesOn || who === 'anonymous') expect([usual.who, 'error'], `${name}, ${door}`).toContain(who)
+    expect(usual.access, `${name}, ${entryPoint}`).toEqual(expect.arrayContaining(access))
+    if (!movesOn || who === 'anonymous') expect([usual.who, 'error'], `${name}, ${entryPoint}`).toContain(who)
   }
   if (!fault.mayBecome && !fault.accessToken && findIdentity(setup)?.claims === MATCHING[0]) {
     // Only the access token has the group that decides, and only that token is broken.
@@ -210,13 +212,13 @@ async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<v
   aheadMs -= fault.clockMs ?? 0
 }
 
-async function breakEachThing(setup: Setup): Promise<void> {
+async function injectEachFault(setup: Setup): Promise<void> {
   publish([key], setup.identities[0]?.source)
-  await expectNoGain(setup, 'source down from the start', {})
+  await expectNoExtraAccess(setup, 'source down from the start', {})
   publish([key])
   aheadMs += 60_000
-  for (const door of ['download', 'admin', setup.browser] as const)
-    expect(await observe(door, {}), `nothing broken, ${door}`).toEqual(predict(setup, door))
+  for (const entryPoint of ['download', 'admin', setup.browser] as const)
+    expect(await observe(entryPoint, {}), `nothing broken, ${entryPoint}`).toEqual(predict(setup, entryPoint))
   // An access token does no harm if it is for another API, or if it would not change the identity.
   for (const accessToken of [
     { claims: { aud: 'account', groups: ['staff'] } },
@@ -227,12 +229,12 @@ async function breakEachThing(setup: Setup): Promise<void> {
     expect(await observe(setup.browser, { accessToken }), JSON.stringify(accessToken.claims)).toEqual(
       predict(setup, setup.browser),
     )
-  for (const [name, fault] of Object.entries(FAULTS)) await expectNoGain(setup, name, fault)
-  await expectNoGain(setup, 'issuer with slash', { claims: { iss: `${issuer()}/` } })
-  await expectNoGain(setup, 'unpublished key', { key: nextKey })
+  for (const [name, fault] of Object.entries(FAULTS)) await expectNoExtraAccess(setup, name, fault)
+  await expectNoExtraAccess(setup, 'issuer with slash', { claims: { iss: `${issuer()}/` } })
+  await expectNoExtraAccess(setup, 'unpublished key', { key: nextKey })
   publish([key, nextKey])
   aheadMs += 60_000
-  await expectNoGain(setup, 'new key', { key: nextKey })
+  await expectNoExtraAccess(setup, 'new key', { key: nextKey })
 }
 
 /** Later sources have never loaded the old key, so nothing shows that they belong to the same signer. */
@@ -244,7 +246,7 @@ async function replaceKey(setup: Setup): Promise<void> {
   publish([key])
   await observe('download', {})
   publish([nextKey], source)
-  await expectNoGain(setup, 'key replaced, source down', {
+  await expectNoExtraAccess(setup, 'key replaced, source down', {
     key: nextKey,
     ...(source === 'file' && { mayBecome: 'a later identity' }),
   })
@@ -252,24 +254,24 @@ async function replaceKey(setup: Setup): Promise<void> {
   await configure(setup)
   publish([nextKey])
   serve(source, key.keySet)
-  await expectNoGain(setup, 'key replaced, source out of date', { key: nextKey, mayBecome: 'a later identity' })
+  await expectNoExtraAccess(setup, 'key replaced, source out of date', { key: nextKey, mayBecome: 'a later identity' })
   await configure(setup)
   for (const each of [key, nextKey]) {
     publish([each])
     await observe('download', { key: each })
   }
   publish([thirdKey])
-  await expectNoGain(setup, 'key replaced twice in a minute', { key: thirdKey })
+  await expectNoExtraAccess(setup, 'key replaced twice in a minute', { key: thirdKey })
 }
 
 test.for([false, true])(
-  'one fault gives the same identity or an error, never more access (strictAccess: %s)',
+  'any single JWT or issuer fault gives the same identity or an error, never more access (strictAccess: %s)',
   { timeout: 300_000 },
   async (strictAccess) => {
     const property = fc.asyncProperty(fc.noBias(setups), async (generated) => {
       const setup = { ...generated, strictAccess }
       fc.pre(await configure(setup))
-      await breakEachThing(setup)
+      await injectEachFault(setup)
       await replaceKey(setup)
     })
     await fc.assert(property, {
@@ -284,7 +286,7 @@ test.for([
   [false, 'anonymous'],
   [true, 'error'],
 ] as const)(
-  'with strictAccess: %s, an ended session and a deleted or truncated token give: %s',
+  'with strictAccess: %s, an expired session or a deleted or truncated token results in: %s',
   async ([strictAccess, who]) => {
     const person = { ...USUAL, claims: { sub: 'kim' } }
     await configure({ identities: [person], anonymous: 'both', browser: 'catalog', strictAccess })

@@ -47,7 +47,7 @@ async function install(options: Partial<WorkspaceOptions>, modules: string[]): P
   return output
 }
 
-describe.runIf(terraformAvailable() && gitHttpBackend())('what client-config prints, with the real client', () => {
+describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, run with the real client', () => {
   beforeAll(async () => {
     const origin = opened.use(await startTeamsOrigin(['1.0.0']))
     const key = new IssuerKey().publishAt(origin)
@@ -69,20 +69,26 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('what client-config pri
   })
   afterAll(() => opened.disposeAsync())
 
-  test.each(['mirror', 'mirror --direct', 'host', 'both'])('a file with a token installs: --door %s', async (door) => {
-    const cliConfig = await print('--token', TOKEN, '--door', ...door.split(' '))
-    await install({ cliConfig, caPem: mirror.caPem }, door.startsWith('mirror') ? [] : [MODULE])
-  })
+  test.each(['mirror', 'mirror --direct', 'host', 'both'])(
+    'init succeeds with the CLI configuration printed for --token --door %s',
+    async (protocol) => {
+      const cliConfig = await print('--token', TOKEN, '--door', ...protocol.split(' '))
+      await install({ cliConfig, caPem: mirror.caPem }, protocol.startsWith('mirror') ? [] : [MODULE])
+    },
+  )
 
-  describe.each(JOB_SYSTEMS)('%s', (system) => {
-    test.each(['--token', '--jwt'] as const)('a job with %s installs everything, and logs no secret', async (flag) => {
-      const job = await print('--job', system, flag, '--door', 'both', '--git', system)
-      const output = await install(await runners[flag].prepare(system, job), [MODULE, REPOSITORY])
-      expect(output.includes('::add-mask::eyJ')).toBe(system === 'github' && flag === '--jwt')
-      expect(output.replace(/^::add-mask::.*/, '')).not.toMatch(/planted|eyJ/)
-    })
+  describe.each(JOB_SYSTEMS)('the configuration for %s', (system) => {
+    test.each(['--token', '--jwt'] as const)(
+      'the CI job printed for %s installs providers and modules, and logs no secret',
+      async (flag) => {
+        const job = await print('--job', system, flag, '--door', 'both', '--git', system)
+        const output = await install(await runners[flag].prepare(system, job), [MODULE, REPOSITORY])
+        expect(output.includes('::add-mask::eyJ')).toBe(system === 'github' && flag === '--jwt')
+        expect(output.replace(/^::add-mask::.*/, '')).not.toMatch(/planted|eyJ/)
+      },
+    )
 
-    test('the variables for git send the token without waiting for a 401', async () => {
+    test('the printed git environment variables send the token without waiting for a 401', async () => {
       const runner = runners['--token']
       const printed = parse(await print('--git', system, '--token'))
       const env = { ...runner.env, ...runner.expand(system, (printed[0] ?? printed).env) }
@@ -93,24 +99,24 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('what client-config pri
     })
   })
 
-  test('a .gitconfig sends the token', async () => {
+  test('the printed .gitconfig makes git send the token', async () => {
     const file = join(mirror.folder, 'gitconfig')
     await writeFile(file, await print('--git', 'gitconfig', '--token', TOKEN))
     await install({ providers: {}, env: { ...runners['--token'].env, GIT_CONFIG_GLOBAL: file } }, [REPOSITORY])
   })
 
-  test('a job without credentials installs only what is public', async () => {
+  test('a CI job without credentials installs only public providers', async () => {
     const job = await runners['--token'].prepare('gitlab', await print('--job', 'gitlab'))
     await install({ ...job, providers: { widget: { source: `${HOST}/acme/widget` } } }, [])
     await expect(install(job, [])).rejects.toThrow(/red\/widget/)
   })
 
-  test('a job whose secret is missing says so', async () => {
+  test('a CI job fails with an explanation if the TERRAMIRROR_TOKEN secret is missing', async () => {
     const job = await runners['--jwt'].prepare('github', await print('--job', 'github', '--token'))
     await expect(install(job, [])).rejects.toThrow('TERRAMIRROR_TOKEN: is not among the secrets')
   })
 
-  test('the page has the same forms, and never the token of its visitor', async () => {
+  test("the setup page shows the same snippets as client-config, and never the visitor's token", async () => {
     const page = (await mirror.ask('/', as('all'))).body.toString()
     const shown = codeBlocksIn(page).map(({ code }) => code)
     const jobs = JOB_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))

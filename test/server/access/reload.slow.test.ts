@@ -29,8 +29,8 @@ beforeAll(async () => {
 afterAll(() => origin[Symbol.asyncDispose]())
 beforeEach(() => origin.reset())
 
-describe('the process', () => {
-  test('follows its file, also when a link is swapped as in Kubernetes, and never logs the link key', async () => {
+describe('the server process', () => {
+  test('reloads a changed configuration file, even after a symlink swap, and never logs the link key', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams({ linkKey: 'planted'.repeat(5) }) })
     const { folder } = mirror
     const file = join(folder, 'config.yaml')
@@ -43,7 +43,7 @@ describe('the process', () => {
     expect(mirror.logText).not.toContain('planted')
   })
 
-  test('stays closed when its file is deleted or loses auth, until SIGHUP confirms that', async () => {
+  test('keeps requiring auth if the configuration file is deleted, or loses auth without a SIGHUP', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams() })
     await rm(join(mirror.folder, 'config.yaml'))
     mirror.child.kill('SIGHUP')
@@ -55,7 +55,7 @@ describe('the process', () => {
     await expect.poll(() => resultOf(mirror.ask(index))).toBe('200')
   })
 
-  test('drops auth without SIGHUP if an end marker shows that the file is complete', async () => {
+  test('drops auth without SIGHUP if a YAML end marker shows that the configuration file is complete', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams() })
     await prepareFolder({ origin, folder: mirror.folder })
     await writeFile(join(mirror.folder, 'config.yaml'), '\n...\n', { flag: 'a' })
@@ -63,7 +63,7 @@ describe('the process', () => {
   })
 })
 
-describe('a reload', () => {
+describe('a configuration reload', () => {
   test.each([
     ['policy.minimumAge', () => ({ ...withoutRed, policy: { minimumAge: 'soon' } })],
     ['upstream.caFile', () => ({ ...withoutRed, upstream: { caFile: './missing' } })],
@@ -71,7 +71,7 @@ describe('a reload', () => {
       'auth.identities[0].keys',
       () => ({ ...withoutRed, auth: { identities: [identityEntry(origin, { keys: './missing' })] } }),
     ],
-  ])('applies nothing if %s is wrong, and says so', async (key, config) => {
+  ])('applies no change if %s is invalid, and logs the error', async (key, config) => {
     await using mirror = await startMirror({ origin, config: twoTeams() })
     await mirror.reload(config())
     expect(await resultOf(mirror.ask(index, as('red')))).toBe('200')
@@ -79,7 +79,7 @@ describe('a reload', () => {
     expect((await askAdmin(mirror, '//metrics')).text).toContain('terramirror_config_last_reload_successful 0\n')
   })
 
-  test('names the keys that need a restart, and does not let them delay a revocation', async () => {
+  test("warns about settings that need a restart, and still applies a token's removal", async () => {
     await using mirror = await startMirror({ origin, config: twoTeams() })
     await mirror.reload({ ...withoutRed, mode: 'sealed', listen: { port: 0, tls: 'off' } })
     expect(mirror.logLines.find((line) => 'keys' in line)).toMatchObject({
@@ -92,15 +92,15 @@ describe('a reload', () => {
   test.each([
     [twoTeams(), 401],
     [twoTeams({ anonymous: 'public' }), 404],
-  ])('ends the answers that anonymous callers got on the bare connection (%#)', async (config, status) => {
+  ])('stops serving cached fast-path responses to anonymous callers who lost access (%#)', async (config, status) => {
     await using mirror = await startMirror({ origin })
-    const ask = () => mirror.ask(index, { headers: { connection: 'keep-alive' } })
-    for (let round = 0; round < 4; round++) await ask()
+    const requestIndex = () => mirror.ask(index, { headers: { connection: 'keep-alive' } })
+    for (let round = 0; round < 4; round++) await requestIndex()
     await mirror.reload(config)
-    expect((await ask()).status).toBe(status)
+    expect((await requestIndex()).status).toBe(status)
   })
 
-  test('changes operators, origins and their tokens, while a running download finishes', async () => {
+  test('applies new admin tokens, origins and origin tokens, while a running download finishes', async () => {
     await using mirror = await startMirror({ origin })
     const slow = origin.fault({ kind: 'archive' }, { delayMs: 1_000 })
     const download = resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
@@ -120,7 +120,7 @@ describe('a reload', () => {
     expect(await resultOf(mirror.index('new.example.test/a/b'))).toBe('404 ORIGIN_NOT_ALLOWED')
   })
 
-  test('replaces the main admin token, and returns to the stored one', async () => {
+  test('replaces the main admin token, and restores the stored token when the setting is removed', async () => {
     await using mirror = await startMirror({ origin })
     const stored = (await readFile(join(mirror.dataDir, 'state/admin-token'), 'utf8')).trim()
     const statuses = () =>
@@ -131,7 +131,7 @@ describe('a reload', () => {
     expect(await statuses()).toEqual([200, 401])
   })
 
-  test('changes the size limit, the freshness of cached lists and the user agent', async () => {
+  test('applies a new archive size limit, version list freshness and user agent', async () => {
     await using mirror = await startMirror({ origin, config: { archives: { maxArchiveSize: '10B' } } })
     const download = () => resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
     expect(await download()).toContain('UPSTREAM_TOO_LARGE')
@@ -145,7 +145,7 @@ describe('a reload', () => {
       .toContain('changed')
   })
 
-  test('fails no request of 200 clients, and mixes no views', async () => {
+  test('fails no request of 200 concurrent clients, and never mixes up their policies', async () => {
     const teamOf = (client: number) => (client % 2 === 0 ? 'red' : 'blue')
     const clients = [...Array(200).keys()]
     // The policies swap their names each time: tokens of one state with policies of another would mix the teams.
@@ -163,13 +163,13 @@ describe('a reload', () => {
     const agent = stack.adopt(new Agent({ keepAlive: true, ca: mirror.caPem }), (each) => each.destroy())
     const read = (path: string, headers = {}) =>
       new Promise<string>((resolve, reject) => {
-        get(`${mirror.baseUrl}${HOST}/${path}`, { agent, headers }, (answer) => resolve(text(answer))).on(
+        get(`${mirror.baseUrl}${HOST}/${path}`, { agent, headers }, (response) => resolve(text(response))).on(
           'error',
           reject,
         )
       })
     let round = 0
-    const asking = clients.map(async (n) => {
+    const requesting = clients.map(async (n) => {
       while (round < 5) {
         const { headers } = as(`c${n}`)
         const { url } = JSON.parse(await read(`${teamOf(n)}/widget/1.0.0.json`, headers)).archives.linux_amd64
@@ -181,7 +181,7 @@ describe('a reload', () => {
     const reloading = async () => {
       for (; round < 5; round++) await mirror.reload(configOf(round + 1))
     }
-    await Promise.all([...asking, reloading()])
+    await Promise.all([...requesting, reloading()])
     expect(mirror.logLines.filter(({ msg }) => msg === 'reloaded the configuration')).toHaveLength(5)
   })
 })

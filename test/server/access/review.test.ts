@@ -35,12 +35,12 @@ beforeAll(async () => {
 })
 afterAll(() => opened.disposeAsync())
 
-const run = (...words: string[]) => operate(mirror, ...words)
+const run = (...args: string[]) => operate(mirror, ...args)
 
 describe('terramirror explain --policy', () => {
   const day = new Date(publishedAt + 3 * DAY).toISOString()
 
-  test('says which versions a team sees, and when a new one appears', async () => {
+  test('shows which versions a team sees, and when a too-new version becomes available', async () => {
     const list = await run('explain', 'red/widget', '--policy', 'red')
     expect(list).toContain('Callers with the policy red may see 1.0.0.')
     expect(list).toContain(`hidden: policies.red.minimumAge: it is too new until ${day} (1.1.0)`)
@@ -49,18 +49,18 @@ describe('terramirror explain --policy', () => {
     )
   })
 
-  test('says which rule hides a provider', async () => {
+  test('names the policy rule that hides a provider', async () => {
     expect(await run('explain', 'red/widget', '--policy', 'blue')).toContain(
       `is hidden by policies.blue.providers: no pattern includes it (${HOST}/acme/*, ${HOST}/blue/*)`,
     )
   })
 
-  test('says so if every version is hidden', async () => {
+  test('reports when a policy hides every version', async () => {
     const { summary, findings } = (await askAdmin(mirror, '/explain?address=red/widget&policy=strict')).json
     expect([summary, findings[0].verdict]).toEqual([expect.stringMatching(/^Every version .* is hidden/), 'hidden'])
   })
 
-  test('names the versions that count as old for lack of a date', async () => {
+  test('lists the versions that pass minimumAge only because their date is unknown', async () => {
     await mirror.ask(`/v1/modules/${HOST}/red/net/aws/versions`, as('red'))
     const explain = async (query: string) => (await askAdmin(mirror, `/explain?address=${query}`)).text
     expect(await explain('red/net/aws&policy=red')).toContain('No date is known for 1.0.0, 1.1.0.')
@@ -69,7 +69,7 @@ describe('terramirror explain --policy', () => {
     expect(await explain('acme/widget&policy=red&version=1.0.0')).not.toContain('No date')
   })
 
-  test('names the policies that exist', async () => {
+  test('lists the existing policies if the named policy is unknown', async () => {
     await expect(run('explain', 'red/widget', '--policy', 'green')).rejects.toThrow(
       /no policy green.*red, blue, public/,
     )
@@ -77,25 +77,25 @@ describe('terramirror explain --policy', () => {
 })
 
 describe('terramirror policy', () => {
-  test('shows what the common policy would hide, once for all platforms', async () => {
+  test('shows what an unenforced global policy would hide, in one row for all platforms', async () => {
     const [, ...rows] = (await run('policy')).trim().split('\n')
     expect(rows).toEqual([expect.stringMatching(/acme\/widget 1.0.0 .* would be hidden .*">= 1.1.0"/)])
   })
 
-  test('looks at what was served and what was refused, in the given days', async () => {
+  test('covers both served and denied items within --days', async () => {
     const names = async (days: string) => (await run('policy', 'red', '--days', days)).match(/\w+\/widget \S+/g)
     expect(await names('7')).toEqual(['acme/widget 1.0.0', 'red/widget 1.1.0'])
     expect(await names('30')).toEqual(['acme/widget 1.0.0', 'blue/widget 1.0.0', 'red/widget 1.1.0'])
   })
 
-  test('comes in pages', async () => {
+  test('paginates the policy report', async () => {
     const { next } = (await askAdmin(mirror, '/policy?policy=red&limit=1')).json
     const second = (await askAdmin(mirror, `/policy?policy=red&limit=1&cursor=${next}`)).json
     expect(second).toMatchObject({ items: [{ item: `${HOST}/red/widget 1.1.0`, enforced: true }], next: null })
   })
 })
 
-test('warm fetches what the global policy hides, and says so', async () => {
+test('warm fetches a provider that the global policy hides, and reports that it is hidden', async () => {
   await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: HOST })
   expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(/fetch .* it is hidden by policy.providers/)
   expect(await run('warm', 'blue/widget')).toMatch(/1.1.0 linux_amd64: fetched: it is hidden by policy.providers/)
@@ -112,7 +112,7 @@ test.each([
   expect(await run('warm', 'red/widget@>= 1.1', '--dry-run')).toMatch(/1.1.0 linux_amd64.* it is hidden by policy/)
 })
 
-test('warm chooses the module version that clients get', async () => {
+test('warm chooses the newest module version that the policy allows', async () => {
   await mirror.reload({ policy: { versions: { '*/red/net/aws': '< 1.1' } }, defaultOrigin: HOST })
   expect(await run('warm', '--module', 'red/net/aws', '--dry-run')).toContain('red/net/aws 1.0.0')
 })

@@ -38,13 +38,13 @@ describe('a mirror with auth', () => {
     ['TOKEN_UNKNOWN', as('foreign')],
     ['TOKEN_REVOKED', as('revoked')],
     ['TOKEN_EXPIRED', as('expired')],
-  ])('answers %s on every route, also for documents that were just served', async (code, ask) => {
+  ])('responds with 401 %s on every protected route, even for metadata that was just served', async (code, options) => {
     const files = Object.values(await linksOf(mirror, `${HOST}/red`, as('red'))).map(unsigned)
     for (const path of [...Object.values(documents), ...files, '/', '/docs/limits.md', '/metrics', '/nothing']) {
       for (let round = 0; round < 2; round++) await mirror.ask(path, as('red'))
-      const answer = await mirror.ask(path, ask)
-      expect([path, answer.status, answer.json().code]).toEqual([path, 401, code])
-      expect(answer.headers['www-authenticate']).toMatch(/^Basic .*, Bearer /)
+      const response = await mirror.ask(path, options)
+      expect([path, response.status, response.json().code]).toEqual([path, 401, code])
+      expect(response.headers['www-authenticate']).toMatch(/^Basic .*, Bearer /)
     }
   })
 
@@ -54,26 +54,26 @@ describe('a mirror with auth', () => {
     ['the password', index, basic(`anybody:${tokenOf('red')}`)],
     ['the user name alone', index, basic(`${tokenOf('red')}:`)],
     ['a part of the path, beside the token of an origin', `/t/${tokenOf('red')}${index}`, as('foreign')],
-  ])('accepts a token as %s, and logs its name', async (_, path, ask) => {
-    const { status, headers } = await mirror.ask(path, ask)
+  ])('accepts a token as %s, and logs its name', async (_, path, options) => {
+    const { status, headers } = await mirror.ask(path, options)
     expect(status).toBe(200)
     const line = () => mirror.logLines.find(({ requestId }) => requestId === headers['x-request-id'])
     await expect.poll(line).toMatchObject({ caller: 'red' })
   })
 
-  test('accepts in a path only tokens with inPath, and only before the protocols', async () => {
+  test('accepts a token in the URL path only if it has inPath, and only for protocol routes', async () => {
     expect(await resultOf(mirror.ask(`/t/${tokenOf('blue')}${index}`))).toBe('401 TOKEN_REFUSED')
     for (const path of ['/', '/metrics']) expect((await mirror.ask(`/t/${tokenOf('red')}${path}`)).status).toBe(401)
   })
 
   test.each(['/healthz', '/readyz', '/ca.pem', '/ca-bundle.pem', '/any.example/.well-known/terraform.json'])(
-    'keeps %s open',
+    'serves %s without credentials',
     async (path) => {
-      for (const ask of [{}, as('revoked')]) expect((await mirror.ask(path, ask)).status).toBe(200)
+      for (const options of [{}, as('revoked')]) expect((await mirror.ask(path, options)).status).toBe(200)
     },
   )
 
-  test('has metrics only at the admin listener, which no client token opens', async () => {
+  test('serves metrics only on the admin listener, which rejects client tokens', async () => {
     await mirror.ask(index, as('revoked'))
     expect((await mirror.ask('/metrics', as('red'))).status).toBe(404)
     expect((await askAdmin(mirror, '//metrics')).text).toContain(
@@ -84,7 +84,7 @@ describe('a mirror with auth', () => {
     }
   })
 
-  test('ends a token on time, with its documents and links', async () => {
+  test('rejects a token once it expires, even for cached metadata and signed links', async () => {
     const clock = new TestClock()
     const red = tokenEntry('red', { expires: new Date(Date.now() + 240_000).toISOString() })
     await using own = await startMirror({ origin, now: clock.now, config: twoTeams({ tokens: { red } }) })
@@ -95,18 +95,18 @@ describe('a mirror with auth', () => {
     expect(await resultOf(own.ask(archive))).toBe('401 TOKEN_EXPIRED')
   })
 
-  test('treats an unknown token as none where anonymous callers have a policy, but never a revoked or expired one', async () => {
+  test('treats an unknown token as anonymous if that is allowed, but rejects revoked and expired tokens', async () => {
     await using own = await startMirror({ origin, config: twoTeams({ anonymous: 'public' }) })
-    for (const ask of [{}, as('foreign')]) {
-      expect(await resultOf(own.ask((await linksOf(own, `${HOST}/acme`, ask)).archive))).toBe('200')
-      expect(await resultOf(own.ask(index, ask))).toBe('404 PROVIDER_NOT_FOUND')
-      expect(await resultOf(own.ask('/sign-in', ask))).toBe('401 CREDENTIALS_MISSING')
+    for (const options of [{}, as('foreign')]) {
+      expect(await resultOf(own.ask((await linksOf(own, `${HOST}/acme`, options)).archive))).toBe('200')
+      expect(await resultOf(own.ask(index, options))).toBe('404 PROVIDER_NOT_FOUND')
+      expect(await resultOf(own.ask('/sign-in', options))).toBe('401 CREDENTIALS_MISSING')
     }
     expect(await resultOf(own.ask('/sign-in', as('red')))).toBe('200')
     for (const name of ['revoked', 'expired']) expect((await own.index('acme/widget', as(name))).status).toBe(401)
   })
 
-  test('shows no secret in log, errors, metrics, records, audit or admin answers, and sends none to an origin', async () => {
+  test('leaks no secret to logs, errors, metrics, stored files, admin responses or origins', async () => {
     const key = new IssuerKey().publishAt(origin)
     const jwts = [key.jwt(), key.jwt({ exp: 1 }), key.jwt({ ref: 'other' })]
     const config = twoTeams({ identities: [identityEntry(origin)], linkKey: 'planted'.repeat(5) })
@@ -115,8 +115,8 @@ describe('a mirror with auth', () => {
     const shown: unknown[] = []
     for (const token of [...['red', 'blue', 'foreign', 'revoked'].map(tokenOf), ...jwts]) {
       for (const path of [index, '/providers/', '/providers/%00', ...links, ...links.map((link) => `${link}/more`)]) {
-        for (const answer of [await own.ask(path, basic(`me:${token}`)), await own.ask(`/t/${token}${path}`)]) {
-          shown.push(answer.headers, answer.body.toString())
+        for (const response of [await own.ask(path, basic(`me:${token}`)), await own.ask(`/t/${token}${path}`)]) {
+          shown.push(response.headers, response.body.toString())
         }
       }
       shown.push((await askAdmin(own, '/stats', { token })).text)

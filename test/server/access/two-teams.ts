@@ -9,17 +9,17 @@ import { zipArchive } from '../../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../../fixtures/origin/reply.ts'
 import { PROGRAM } from '../../programs.ts'
 
-/** Both teams use `HOST`; only the red one uses `RED_HOST`. */
-export const [HOST, RED_HOST, ISSUER_HOST] = DEFAULT_HOSTS
+/** Both teams use the first host, and only the red team uses the second. */
+export const [SHARED_REGISTRY_HOST, RED_TEAM_REGISTRY_HOST, ISSUER_HOST] = DEFAULT_HOSTS
 
 /** The token with this name. Every secret of these tests contains `planted`. */
 export function tokenOf(name: string): string {
   return `planted-${hash('sha256', name).slice(0, 24)}`
 }
 
-/** A request with the token of this name. */
-export function as(name: string, { headers, ...ask }: Ask = {}): Ask {
-  return { ...ask, headers: { ...headers, authorization: `Bearer ${tokenOf(name)}` } }
+/** Request options with the token of this name. */
+export function as(name: string, { headers, ...options }: Ask = {}): Ask {
+  return { ...options, headers: { ...headers, authorization: `Bearer ${tokenOf(name)}` } }
 }
 
 /** The entry of `auth.tokens` for the token of this name. */
@@ -45,9 +45,9 @@ export function twoTeams({ tokens, ...auth }: Record<string, unknown> & { tokens
       },
     },
     policies: {
-      red: policy(`${HOST}/acme`, `${HOST}/red`, `${RED_HOST}/*`),
-      blue: policy(`${HOST}/acme`, `${HOST}/blue`),
-      public: policy(`${HOST}/acme`),
+      red: policy(`${SHARED_REGISTRY_HOST}/acme`, `${SHARED_REGISTRY_HOST}/red`, `${RED_TEAM_REGISTRY_HOST}/*`),
+      blue: policy(`${SHARED_REGISTRY_HOST}/acme`, `${SHARED_REGISTRY_HOST}/blue`),
+      public: policy(`${SHARED_REGISTRY_HOST}/acme`),
     },
   }
 }
@@ -56,8 +56,9 @@ export function twoTeams({ tokens, ...auth }: Record<string, unknown> & { tokens
 export async function startTeamsOrigin(versions = ['1.0.0', '1.1.0']): Promise<TestOrigin> {
   const origin = await startOrigin()
   const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# net\n') })
-  for (const host of [HOST, RED_HOST]) origin.page(host, '/files/net.zip', fileReply(body, sha256))
-  for (const namespace of ['acme', 'red', 'blue', `${RED_HOST}/red`]) {
+  for (const host of [SHARED_REGISTRY_HOST, RED_TEAM_REGISTRY_HOST])
+    origin.page(host, '/files/net.zip', fileReply(body, sha256))
+  for (const namespace of ['acme', 'red', 'blue', `${RED_TEAM_REGISTRY_HOST}/red`]) {
     for (const version of versions) {
       await origin.publish({ provider: `${namespace}/widget`, version, platforms: ['linux_amd64', 'linux_arm64'] })
       origin.publishModule({ module: `${namespace}/net/aws`, version, location: '/files/net.zip' })
@@ -66,7 +67,7 @@ export async function startTeamsOrigin(versions = ['1.0.0', '1.1.0']): Promise<T
   return origin
 }
 
-/** The paths of all documents of version 1.0.0 in a namespace, which is given with its host. */
+/** The paths of all metadata of version 1.0.0 in a namespace, which is given with its host. */
 export function documentsOf(namespace: string) {
   return {
     index: `/providers/${namespace}/widget/index.json`,
@@ -78,14 +79,14 @@ export function documentsOf(namespace: string) {
   }
 }
 
-/** The paths of all files that those documents link to, as one caller gets them. */
-export async function linksOf(mirror: TestMirror, namespace: string, ask: Ask) {
+/** The paths of all files that the metadata links to, as one caller gets them. */
+export async function linksOf(mirror: TestMirror, namespace: string, options: Ask) {
   const { version, download, location } = documentsOf(namespace)
   const resolve = (link: unknown, from: string) => new URL(String(link), new URL(from, mirror.url)).pathname
-  const registry = (await mirror.ask(download, ask)).json()
-  const module = await askModule(mirror, `${namespace}/net/aws`, '1.0.0', ask)
+  const registry = (await mirror.ask(download, options)).json()
+  const module = await askModule(mirror, `${namespace}/net/aws`, '1.0.0', options)
   return {
-    archive: resolve((await mirror.ask(version, ask)).json().archives.linux_amd64.url, version),
+    archive: resolve((await mirror.ask(version, options)).json().archives.linux_amd64.url, version),
     registryArchive: resolve(registry.download_url, download),
     sums: resolve(registry.shasums_url, download),
     signature: resolve(registry.shasums_signature_url, download),
@@ -93,20 +94,21 @@ export async function linksOf(mirror: TestMirror, namespace: string, ask: Ask) {
   }
 }
 
-/** A path without its signature. */
 export function unsigned(link: string): string {
   return link.replace(/\/~[^/]+/, '')
 }
 
-/** `200`, or status and code of a refusal: `401 TOKEN_REVOKED`. */
-export async function resultOf(asked: Promise<Answer>): Promise<string> {
-  const answer = await asked
-  return answer.status < 400 || answer.body.length === 0 ? `${answer.status}` : `${answer.status} ${answer.json().code}`
+/** `200`, or the status and code of an error, such as `401 TOKEN_REVOKED`. */
+export async function resultOf(pending: Promise<Answer>): Promise<string> {
+  const response = await pending
+  return response.status < 400 || response.body.length === 0
+    ? `${response.status}`
+    : `${response.status} ${response.json().code}`
 }
 
-/** Runs a command of the operator of a mirror, and returns its output. */
-export async function operate(mirror: TestMirror, ...words: string[]): Promise<string> {
+/** Runs an operator command against a mirror, and returns its output. */
+export async function operate(mirror: TestMirror, ...args: string[]): Promise<string> {
   const [program, ...first] = PROGRAM
   const where = ['--config', join(mirror.folder, 'config.yaml'), '--server', mirror.adminUrl]
-  return (await promisify(execFile)(program, [...first, ...words, ...where], { env: PROCESS_ENV })).stdout
+  return (await promisify(execFile)(program, [...first, ...args, ...where], { env: PROCESS_ENV })).stdout
 }

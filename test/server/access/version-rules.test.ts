@@ -35,7 +35,7 @@ function start(policy: object | undefined, more: object = {}): Promise<LocalMirr
   return startMirror({ origin, now: clock.now, config: { policy, upstream: { retries: 0 }, ...more } })
 }
 
-/** A list waits only briefly for a busy origin, so it is asked for until it is as expected. */
+/** Polls, because a version list waits only briefly for a busy origin. */
 async function expectLists(mirror: TestMirror, providers: string[], modules = providers): Promise<void> {
   const lists = async () => [
     Object.keys((await mirror.index('acme/widget')).json().versions ?? {}),
@@ -46,10 +46,10 @@ async function expectLists(mirror: TestMirror, providers: string[], modules = pr
 
 const archive = (mirror: TestMirror, version: string) => resultOf(mirror.archive('acme/widget', version, 'linux_amd64'))
 
-describe('under a minimum age of three days', () => {
+describe('a minimumAge of three days', () => {
   const policy = { minimumAge: '3d' }
 
-  test('a new release waits although its signature is backdated, also across a restart', async () => {
+  test('a new release is hidden for three days despite a backdated signature, even across a restart', async () => {
     await using mirror = await start(policy)
     await expectLists(mirror, ['1.0.0'])
     await publish('1.1.0')
@@ -64,7 +64,7 @@ describe('under a minimum age of three days', () => {
     expect(await archive(mirror, '1.1.0')).toBe('200')
   })
 
-  test('log and warnings tell the day, on which the release appears in a list that is still fresh', async () => {
+  test('the log and warnings name the day when a too-new release appears, and it appears even in a cached list', async () => {
     const published = ago(1)
     await publish('1.1.0')
     setDate('1.1.0', published)
@@ -79,7 +79,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(mirror, ['1.0.0', '1.1.0'])
   })
 
-  test('the date of the registry counts before the first sight, also below the newest version', async () => {
+  test("the registry's publication date overrides the first-seen date, not only for the newest version", async () => {
     await using mirror = await start(policy)
     await expectLists(mirror, ['1.0.0'])
     for (const version of ['1.1.0', '1.2.0']) {
@@ -90,7 +90,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(mirror, ['1.0.0', '1.1.0', '1.2.0'])
   })
 
-  test('a date in the list itself counts', async () => {
+  test('a publication date in the version list is used for minimumAge', async () => {
     const versions = [{ version: '1.0.0' }, { version: '1.1.0', published: ago(1).toISOString() }]
     origin.page(HOST, '/v1/providers/acme/widget/versions', jsonReply(200, { versions }))
     origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
@@ -98,7 +98,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(mirror, ['1.0.0'])
   })
 
-  test('the first list counts by signatures in each major version, and as old without any date', async () => {
+  test('on the first fetch, versions of each major are dated by their signatures, and undated ones count as old', async () => {
     await publish('1.1.0')
     await publish('1.2.0', { signedAt: ago(1) })
     await publish('2.0.0')
@@ -106,7 +106,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(mirror, ['1.0.0', '1.1.0', '2.0.0'], ['1.0.0', '1.1.0', '1.2.0', '2.0.0'])
   })
 
-  test('a new patch of an older minor version is not offered, and versions that nobody would choose are not researched', async () => {
+  test('a too-new patch of an older minor is hidden, and no date is fetched for versions no one would choose', async () => {
     for (const version of ['1.1.0', '1.1.1', '1.2.0']) await publish(version)
     setDate('1.1.1', ago(1))
     await using mirror = await start(policy)
@@ -114,7 +114,7 @@ describe('under a minimum age of three days', () => {
     expect(origin.requests.filter(({ url }) => url.includes('/1.0.0'))).toEqual([])
   })
 
-  test('an outage of the dates makes nothing old, and stops nothing that has a signature', async () => {
+  test('if the date lookup fails, a signed provider is served, but a module fails instead of counting as old', async () => {
     setDate('1.0.0', ago(1))
     const fault = origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { status: 500 })
     await using mirror = await start(policy)
@@ -133,7 +133,7 @@ describe('under a minimum age of three days', () => {
     expect(await operate(mirror, 'policy')).toMatch(/acme\/net\/aws 1.0.0 .* hidden/)
   })
 
-  test('a version that was listed while the rule was off does not start to wait afterwards', async () => {
+  test('a version that was listed while minimumAge was off stays visible when it is turned on again', async () => {
     await using mirror = await start(policy)
     await expectLists(mirror, ['1.0.0'])
     await publish('1.1.0')
@@ -144,7 +144,7 @@ describe('under a minimum age of three days', () => {
     }
   })
 
-  test('a sealed mirror gets the dates with an import', async () => {
+  test('a sealed mirror applies minimumAge with the publication dates from an import', async () => {
     await publish('1.1.0')
     setDate('1.1.0', ago(1))
     await using outside = await start(policy)
@@ -163,7 +163,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(inside, ['1.0.0', '1.1.0'])
   })
 
-  test('a mirror without the rule exports the dates in its lists, and the import names a version without one', async () => {
+  test('a mirror without minimumAge still exports listed dates, and the import reports undated versions', async () => {
     await publish('1.1.0')
     const versions = [{ version: '1.0.0' }, { version: '1.1.0', published_at: ago(1).toISOString() }]
     origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
@@ -175,7 +175,7 @@ describe('under a minimum age of three days', () => {
     await expectLists(inside, [], ['1.0.0'])
   })
 
-  test('a list from before the rule counts as known', async () => {
+  test('a version that is missing from a list cached before minimumAge was enabled counts as new', async () => {
     await using mirror = await start(undefined)
     await expectLists(mirror, ['1.0.0'])
     await mirror.reload({ policy })
@@ -184,7 +184,7 @@ describe('under a minimum age of three days', () => {
     expect(await archive(mirror, '1.1.0')).toBe('404 VERSION_NOT_FOUND')
   })
 
-  test('what is cached is served while the origin is down, and the rest is an outage', async () => {
+  test('during an origin outage, cached versions are served and uncached versions get 502', async () => {
     await publish('1.1.0')
     await using mirror = await start(undefined)
     await archive(mirror, '1.0.0')
@@ -197,9 +197,9 @@ describe('under a minimum age of three days', () => {
   })
 })
 
-describe('a rule about signers', () => {
+describe('a signers policy', () => {
   test.each(['keyId', 'fingerprint'] as const)(
-    'hides releases of other keys than the one with this %s',
+    'hides releases that are not signed by the key with the configured %s',
     async (form) => {
       await publish('1.1.0', { key: await createOriginKey() })
       await using mirror = await start({ signers: { [`${HOST}/acme/*`]: [origin.key[form]] } })
@@ -217,7 +217,7 @@ describe('a rule about signers', () => {
     expect(await archive(mirror, '1.0.0')).toBe('404 VERSION_NOT_FOUND')
   })
 
-  test('holds if the release is signed again between document and archive', async () => {
+  test('rejects the archive if the release is re-signed with another key after its metadata was served', async () => {
     await using mirror = await start({ signers: { '*/*/*': [origin.key.keyId] } })
     await mirror.version('acme/widget', '1.0.0')
     await publish('1.0.0', { key: await createOriginKey() })
@@ -225,7 +225,7 @@ describe('a rule about signers', () => {
   })
 })
 
-test('a policy that is not enforced hides nothing, and reports each request that it would refuse', async () => {
+test('an unenforced policy hides nothing, and counts each request that it would deny', async () => {
   await using mirror = await start({ enforce: false, versions: { '*/*/*': '> 1.0' } })
   for (let round = 0; round < 3; round++) await mirror.version('acme/widget', '1.0.0')
   expect(await archive(mirror, '1.0.0')).toBe('200')
@@ -233,7 +233,7 @@ test('a policy that is not enforced hides nothing, and reports each request that
   expect(await mirror.metrics()).toContain('_hidden_total{policy="policy",rule="versions",enforced="false"} 4')
 })
 
-test('a policy that is not enforced fails no request for a date that does not come', async () => {
+test('an unenforced minimumAge does not fail a request if the date lookup hangs', async () => {
   origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { hang: true })
   await using mirror = await start({ enforce: false, minimumAge: '3d' }, twoTeams())
   expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0', as('red')))).toBe('204')

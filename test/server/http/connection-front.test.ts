@@ -20,11 +20,11 @@ const REQUEST = `GET /documents/some.json HTTP/1.1\r\n${HEADERS}\r\n`
 const TEXT = JSON.stringify({ text: 'ä€😀'.repeat(100) })
 
 let listener: Listener
-let front: ConnectionFront
+let fastPath: ConnectionFront
 let lines: Record<string, unknown>[]
 let metrics: Metrics
 let current: boolean
-/** How many requests Node's HTTP server has made of bytes. */
+/** How many requests Node's HTTP server has parsed. */
 let parsed: number
 let sockets: Socket[]
 
@@ -38,10 +38,10 @@ async function start(idleMs: number): Promise<void> {
   current = true
   parsed = 0
   sockets = []
-  const account = new RequestAccount({ log: recording.log, metrics })
-  const documents = new HotDocuments(account)
-  front = new ConnectionFront({ ...openToAll, documents, idleMs })
-  const handle = createPublicListener(createApp(documents), { ...openToAll, account, front })
+  const recorder = new RequestAccount({ log: recording.log, metrics })
+  const responseCache = new HotDocuments(recorder)
+  fastPath = new ConnectionFront({ ...openToAll, documents: responseCache, idleMs })
+  const handle = createPublicListener(createApp(responseCache), { ...openToAll, account: recorder, front: fastPath })
   listener = await openListener({
     address: { host: '127.0.0.1', port: 0 },
     key: 'listen',
@@ -50,7 +50,7 @@ async function start(idleMs: number): Promise<void> {
       parsed += 1
       handle(incoming, outgoing)
     },
-    accept: (socket, handOver) => front.accept(socket, handOver),
+    accept: (socket, handOver) => fastPath.accept(socket, handOver),
     onHandshakeFailure: () => undefined,
   })
 }
@@ -60,19 +60,19 @@ async function stop(): Promise<void> {
   await listener.close(0)
 }
 
-function createApp(documents: HotDocuments): Hono<HttpEnv> {
+function createApp(responseCache: HotDocuments): Hono<HttpEnv> {
   const app = new Hono<HttpEnv>()
   app.get('/documents/:name', (context) => {
     const exchange = exchangeOf(context.env.incoming)
     exchange.route = '/documents/:name'
     exchange.fields.provider = 'acme/widget'
-    const answer = { value: JSON.parse(TEXT), outcome: 'hit' as const, isCurrent: () => current }
-    return sendDocument(context, answer, documents)
+    const response = { value: JSON.parse(TEXT), outcome: 'hit' as const, isCurrent: () => current }
+    return sendDocument(context, response, responseCache)
   })
   return app
 }
 
-/** A connection of a client that collects what comes. */
+/** A raw client connection that collects what it receives. */
 class Client {
   readonly socket: Socket
   text = ''
@@ -86,13 +86,13 @@ class Client {
     sockets.push(this.socket)
   }
 
-  /** Answers so far, without what is new in each; the order and the spelling of headers mean nothing. */
+  /** The responses so far, with request ids, dates, header order and header case normalized. */
   answers(): string[] {
     return this.text
       .split(/(?=HTTP\/1\.1 )/)
       .filter(Boolean)
-      .map((answer) => {
-        const [head = '', ...body] = answer.split('\r\n\r\n')
+      .map((response) => {
+        const [head = '', ...body] = response.split('\r\n\r\n')
         const [status = '', ...headers] = head.split('\r\n')
         const sorted = headers
           .map((line) => line.replace(/^[^:]+/, (name) => name.toLowerCase()))
@@ -109,21 +109,21 @@ class Client {
   }
 }
 
-function isWhole(answer: string): boolean {
-  const [head = '', body = ''] = answer.split('\r\n\r\n')
-  return answer.includes('\r\n\r\n') && Number(/content-length: (\d+)/i.exec(head)?.[1] ?? 0) === body.length
+function isWhole(response: string): boolean {
+  const [head = '', body = ''] = response.split('\r\n\r\n')
+  return response.includes('\r\n\r\n') && Number(/content-length: (\d+)/i.exec(head)?.[1] ?? 0) === body.length
 }
 
-/** From now on the request is known by its bytes. Gives the answer of the long way. */
-async function teach(): Promise<string> {
-  const [answer = ''] = await new Client().ask(REQUEST, 1)
+/** Sends the request once, so that the fast path learns its bytes. Returns the app's response. */
+async function primeFastPath(): Promise<string> {
+  const [response = ''] = await new Client().ask(REQUEST, 1)
   parsed = 0
-  return answer
+  return response
 }
 
-describe('a request whose bytes are known', () => {
-  it('starts the idle time of its connection again', async () => {
-    await teach()
+describe('a repeated request on the socket fast path', () => {
+  it('resets the idle timeout of its connection', async () => {
+    await primeFastPath()
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
     onTestFinished(() => void vi.useRealTimers())
     const client = new Client()
@@ -134,60 +134,60 @@ describe('a request whose bytes are known', () => {
     expect(parsed).toBe(0)
   })
 
-  it('is answered without being parsed, with the same bytes as by the app, many times on one connection', async () => {
-    const long = await teach()
-    expect(long).toContain('HTTP/1.1 200 OK\r\n')
+  it('gets the same response as from the app without being parsed, many times on one connection', async () => {
+    const fromApp = await primeFastPath()
+    expect(fromApp).toContain('HTTP/1.1 200 OK\r\n')
     const client = new Client()
     for (let each = 1; each <= 3; each++) {
-      const answers = await client.ask(REQUEST, each)
-      expect(answers.at(-1)).toBe(long)
+      const responses = await client.ask(REQUEST, each)
+      expect(responses.at(-1)).toBe(fromApp)
     }
     expect(parsed).toBe(0)
   })
 
-  it('has a line in the log and a count in the metrics like any other', async () => {
-    await teach()
+  it('is logged and counted in the metrics like any other request', async () => {
+    await primeFastPath()
     await new Client().ask(REQUEST, 1)
     await expect.poll(() => lines.length).toBe(2)
-    const [long = {}, short = {}] = lines
-    expect(Object.keys(short)).toEqual(Object.keys(long))
-    expect({ ...short, time: '', requestId: '', ms: 0 }).toEqual({ ...long, time: '', requestId: '', ms: 0 })
-    expect(short.requestId).not.toBe(long.requestId)
+    const [fromApp = {}, fromFastPath = {}] = lines
+    expect(Object.keys(fromFastPath)).toEqual(Object.keys(fromApp))
+    expect({ ...fromFastPath, time: '', requestId: '', ms: 0 }).toEqual({ ...fromApp, time: '', requestId: '', ms: 0 })
+    expect(fromFastPath.requestId).not.toBe(fromApp.requestId)
     const text = await metrics.text()
     expect(text).toContain('terramirror_requests_total{route="/documents/:name",status="200",outcome="hit"} 2')
   })
 
-  it('goes to the app when the document may have changed, and is right on every connection', async () => {
-    const long = await teach()
+  it('is passed to the app once the cached response is out of date', async () => {
+    const fromApp = await primeFastPath()
     const client = new Client()
     await client.ask(REQUEST, 1)
     current = false
-    expect(await client.ask(REQUEST, 2)).toEqual([long, long])
+    expect(await client.ask(REQUEST, 2)).toEqual([fromApp, fromApp])
     expect(parsed).toBe(1)
     current = true
-    expect(await client.ask(REQUEST, 3)).toEqual([long, long, long])
+    expect(await client.ask(REQUEST, 3)).toEqual([fromApp, fromApp, fromApp])
     parsed = 0
     await new Client().ask(REQUEST, 1)
     expect(parsed).toBe(0)
   })
 
-  it('gets 304 if it names the ETag that the client has', async () => {
-    const long = await teach()
-    const etag = /^etag: (.*)$/m.exec(long)?.[1]?.trim()
+  it('gets 304 if its If-None-Match matches the ETag', async () => {
+    const fromApp = await primeFastPath()
+    const etag = /^etag: (.*)$/m.exec(fromApp)?.[1]?.trim()
     const conditional = REQUEST.replace(HEADERS, `${HEADERS}If-None-Match: ${etag}\r\n`)
-    const [taught = ''] = await new Client().ask(conditional, 1)
+    const [fromAppConditional = ''] = await new Client().ask(conditional, 1)
     parsed = 0
-    const [short] = await new Client().ask(conditional, 1)
-    expect([parsed, short]).toEqual([0, taught])
-    expect(short).toMatch(/^HTTP\/1\.1 304 Not Modified\r\n/)
+    const [fromFastPath] = await new Client().ask(conditional, 1)
+    expect([parsed, fromFastPath]).toEqual([0, fromAppConditional])
+    expect(fromFastPath).toMatch(/^HTTP\/1\.1 304 Not Modified\r\n/)
   })
 })
 
-describe('everything that is not known to the last byte is left to Node, and answered as usual', () => {
-  it('a request in two pieces, wherever it is cut', async () => {
-    const long = await teach()
+describe("the socket fast path's fallback to Node's HTTP server", () => {
+  it('a request that arrives in two chunks gets the normal response, wherever it is split', async () => {
+    const fromApp = await primeFastPath()
     const cuts = Array.from({ length: REQUEST.length - 1 }, (_, each) => each + 1)
-      // Every place is alike but for those around the ends of lines.
+      // All positions are alike, except those around line ends.
       .filter((cut) => cut % 9 === 1 || /[\r\n]/.test(REQUEST.slice(cut - 1, cut + 1)))
     await Promise.all(
       cuts.map(async (cut) => {
@@ -195,29 +195,30 @@ describe('everything that is not known to the last byte is left to Node, and ans
         client.socket.setNoDelay(true)
         client.socket.write(REQUEST.slice(0, cut))
         await sleep(20)
-        expect(await client.ask(REQUEST.slice(cut), 1)).toEqual([long])
+        expect(await client.ask(REQUEST.slice(cut), 1)).toEqual([fromApp])
       }),
     )
   })
 
-  it('two requests at once, and the beginning of a third', async () => {
-    const long = await teach()
+  it('two pipelined requests and the start of a third are all parsed by Node', async () => {
+    const fromApp = await primeFastPath()
     const client = new Client()
     await client.ask(REQUEST + REQUEST + REQUEST.slice(0, 30), 2)
-    expect(await client.ask(REQUEST.slice(30), 3)).toEqual([long, long, long])
+    expect(await client.ask(REQUEST.slice(30), 3)).toEqual([fromApp, fromApp, fromApp])
     expect(parsed).toBe(3)
   })
 
-  it('two requests at once, both times', async () => {
-    const long = await teach()
-    for (let each = 0; each < 2; each++) expect(await new Client().ask(REQUEST + REQUEST, 2)).toEqual([long, long])
+  it('a pair of pipelined requests is parsed by Node even when it is repeated', async () => {
+    const fromApp = await primeFastPath()
+    for (let each = 0; each < 2; each++)
+      expect(await new Client().ask(REQUEST + REQUEST, 2)).toEqual([fromApp, fromApp])
     expect(parsed).toBe(4)
   })
 
   it.each(['\r\n\r\n', `\r\n${REQUEST}`, `${REQUEST.replaceAll('\r\n', '\n')}\r\n\r\n`])(
-    'bytes before a request never stand for it: %j',
+    'stray bytes before a request are never learned as that request: %j',
     async (bytes) => {
-      await teach()
+      await primeFastPath()
       for (let each = 0; each < 2; each++) {
         const first = new Client()
         first.socket.setNoDelay(true)
@@ -230,8 +231,8 @@ describe('everything that is not known to the last byte is left to Node, and ans
       silent.socket.write(bytes.slice(0, 4), 'latin1')
       await sleep(50)
       expect(silent.text).toBe('')
-      const [answer = ''] = await new Client().ask(REQUEST, 1)
-      expect(answer).toMatch(/^HTTP\/1\.1 200 OK\r\n/)
+      const [response = ''] = await new Client().ask(REQUEST, 1)
+      expect(response).toMatch(/^HTTP\/1\.1 200 OK\r\n/)
     },
   )
 
@@ -241,36 +242,36 @@ describe('everything that is not known to the last byte is left to Node, and ans
     ['a token', `${HEADERS}Authorization: Bearer s3cret\r\n`],
     ['a cookie', `${HEADERS}Cookie: a=b\r\n`],
     ['a body', `${HEADERS}Content-Length: 0\r\n`],
-    ['an end', `${HEADERS}Connection: close\r\n`],
-    ['mirrors that it has passed', `${HEADERS}Terramirror-Hops: other\r\n`],
-    ['an expectation', `${HEADERS}Expect: 100-continue\r\n`],
-  ])('a request with %s', async (what, headers) => {
-    await teach()
+    ['Connection: close', `${HEADERS}Connection: close\r\n`],
+    ['Terramirror-Hops', `${HEADERS}Terramirror-Hops: other\r\n`],
+    ['Expect: 100-continue', `${HEADERS}Expect: 100-continue\r\n`],
+  ])('a request is learned for the fast path only if its headers are harmless: %s', async (what, headers) => {
+    await primeFastPath()
     const request = `GET /documents/some.json HTTP/1.1\r\n${headers}\r\n`
-    for (let each = 0; each < 2; each++) await askOnce(request)
-    // What means something is never learned; what does not is known the second time.
+    for (let each = 0; each < 2; each++) await sendOnce(request)
+    // Requests with significant headers are never learned. Others take the fast path the second time.
     expect(parsed).toBe(['another header', 'a wish to stay'].includes(what) ? 1 : 2)
   })
 
-  it('an invalid method, protocol or request', async () => {
-    await teach()
-    for (const text of ['HEAD', 'POST']) await askOnce(REQUEST.replace('GET', text), /^HTTP\/1\.1 (200|405) /)
-    await askOnce(REQUEST.replace('1.1', '1.0'))
-    await askOnce(`\x16\x03\x01${REQUEST}`, /^HTTP\/1\.1 400 /)
-    await askOnce(`${REQUEST}rubbish\r\n\r\n`, /^HTTP\/1\.1 (200|400) /)
+  it('HEAD, POST, HTTP/1.0 and malformed requests get the usual responses from Node', async () => {
+    await primeFastPath()
+    for (const text of ['HEAD', 'POST']) await sendOnce(REQUEST.replace('GET', text), /^HTTP\/1\.1 (200|405) /)
+    await sendOnce(REQUEST.replace('1.1', '1.0'))
+    await sendOnce(`\x16\x03\x01${REQUEST}`, /^HTTP\/1\.1 400 /)
+    await sendOnce(`${REQUEST}rubbish\r\n\r\n`, /^HTTP\/1\.1 (200|400) /)
   })
 
-  async function askOnce(request: string, answer = /^HTTP\/1\.1 (200|100) /): Promise<void> {
+  async function sendOnce(request: string, response = /^HTTP\/1\.1 (200|100) /): Promise<void> {
     const client = new Client()
     client.socket.write(request, 'latin1')
-    await expect.poll(() => client.text).toMatch(answer)
+    await expect.poll(() => client.text).toMatch(response)
   }
 })
 
-describe('several events in one turn, as TLS delivers them', () => {
+describe('the socket fast path with several events in one tick, as TLS delivers them', () => {
   /** `isStuck`: no write ever ends. */
   async function accept({ isStuck = false } = {}): Promise<{ socket: Duplex; events: string[] }> {
-    await teach()
+    await primeFastPath()
     const events: string[] = []
     const socket = new Duplex({
       read: () => undefined,
@@ -280,19 +281,19 @@ describe('several events in one turn, as TLS delivers them', () => {
       },
     })
     sockets.push(socket as Socket)
-    front.accept(socket as Socket, () => events.push('handed over'))
+    fastPath.accept(socket as Socket, () => events.push('handed over'))
     await nextTurn()
     return { socket, events }
   }
 
-  it('a second request is handed over, after the first answer', async () => {
+  it('a second request is handed over to Node only after the first response is written', async () => {
     const { socket, events } = await accept()
     socket.push(REQUEST)
     socket.push(REQUEST)
     await expect.poll(() => events).toEqual(['answer', 'handed over'])
   })
 
-  it('the end of a connection does not overtake its answer', async () => {
+  it('the response is written even if the client ends the connection in the same tick', async () => {
     const { socket, events } = await accept()
     socket.push(REQUEST)
     socket.push(null)
@@ -300,7 +301,7 @@ describe('several events in one turn, as TLS delivers them', () => {
     expect(events).toEqual(['answer'])
   })
 
-  it('one unsent answer is tolerated, but not two', async () => {
+  it('a connection is handed over to Node with two unsent responses, but not with one', async () => {
     const { socket, events } = await accept({ isStuck: true })
     for (const isHandedOver of [false, false, true]) {
       socket.push(REQUEST)
@@ -310,38 +311,38 @@ describe('several events in one turn, as TLS delivers them', () => {
   })
 })
 
-describe('a connection that sends no further request', () => {
-  it('is closed when nothing happens on it', async () => {
+describe('connections on the socket fast path', () => {
+  it('an idle connection is closed after the idle timeout', async () => {
     await stop()
     await start(100)
-    await teach()
+    await primeFastPath()
     const client = new Client()
     const closed = once(client.socket, 'close')
     await client.ask(REQUEST, 1)
     await closed
   })
 
-  it('is closed when the client ends it, after its answer', async () => {
-    const long = await teach()
+  it('a connection that the client half-closes gets its response before it is closed', async () => {
+    const fromApp = await primeFastPath()
     const client = new Client({ allowHalfOpen: true })
     client.socket.end(REQUEST)
     await once(client.socket, 'end')
-    expect(client.answers()).toEqual([long])
+    expect(client.answers()).toEqual([fromApp])
   })
 
-  it('whose client disconnects harms no other', async () => {
-    const long = await teach()
+  it('clients that reset their connections do not affect other clients', async () => {
+    const fromApp = await primeFastPath()
     for (let each = 0; each < 20; each++) {
       const client = new Client()
       client.socket.write(REQUEST)
       await once(client.socket, 'connect')
       client.socket.resetAndDestroy()
     }
-    expect(await new Client().ask(REQUEST, 1)).toEqual([long])
+    expect(await new Client().ask(REQUEST, 1)).toEqual([fromApp])
   })
 
-  it('does not delay the end of the server', async () => {
-    await teach()
+  it("an idle connection does not delay the server's shutdown", async () => {
+    await primeFastPath()
     const client = new Client()
     await client.ask(REQUEST, 1)
     const closed = once(client.socket, 'close')
@@ -349,8 +350,8 @@ describe('a connection that sends no further request', () => {
     await closed
   })
 
-  it('whose client reads no answers is handed over before they fill the memory', async () => {
-    await teach()
+  it('a client that reads no responses is handed over to Node before they fill the memory', async () => {
+    await primeFastPath()
     const client = new Client()
     await once(client.socket, 'connect')
     client.socket.pause()

@@ -70,25 +70,25 @@ beforeEach(async () => {
 })
 afterEach(() => stack.disposeAsync())
 
-async function ask(
+async function send(
   path: string,
   method = 'GET',
 ): Promise<{ status: number; headers: IncomingHttpHeaders; text: string }> {
-  const asking = request({ host: '127.0.0.1', port, path, method, agent: false })
-  asking.end()
-  const [response] = (await once(asking, 'response')) as [IncomingMessage]
+  const sent = request({ host: '127.0.0.1', port, path, method, agent: false })
+  sent.end()
+  const [response] = (await once(sent, 'response')) as [IncomingMessage]
   let text = ''
-  for await (const piece of response) text += piece
+  for await (const chunk of response) text += chunk
   return { status: response.statusCode ?? 0, headers: response.headers, text }
 }
 
-/** Sends exactly these bytes; gives all that comes back until the end. */
-async function askRaw(text: string): Promise<string> {
+/** Sends exactly these bytes, and returns everything received until the connection ends. */
+async function sendRaw(text: string): Promise<string> {
   const socket = connect(port, '127.0.0.1')
   socket.write(text, 'latin1')
-  let answer = ''
-  for await (const piece of socket) answer += piece
-  return answer
+  let response = ''
+  for await (const chunk of socket) response += chunk
+  return response
 }
 
 async function onlyLine(): Promise<Record<string, unknown>> {
@@ -96,9 +96,9 @@ async function onlyLine(): Promise<Record<string, unknown>> {
   return lines[0] ?? {}
 }
 
-describe('one line for every request', () => {
-  it('names route, outcome and duration', async () => {
-    const { headers } = await ask('/fine/secret-in-the-path?token=secret')
+describe('request logging', () => {
+  it('logs the route, cache outcome and duration, but not the path or query', async () => {
+    const { headers } = await send('/fine/secret-in-the-path?token=secret')
     const line = await onlyLine()
     expect(line).toEqual({
       level: 'info',
@@ -118,8 +118,8 @@ describe('one line for every request', () => {
     expect(JSON.stringify(line)).not.toContain('secret')
   })
 
-  it('a refusal is a warning with its code, and client and log have the same id', async () => {
-    const { status, headers, text } = await ask('/refused')
+  it('logs a rejection as a warning with its code and the request id that the client gets', async () => {
+    const { status, headers, text } = await send('/refused')
     expect(status).toBe(502)
     expect(JSON.parse(text)).toMatchObject({ code: 'SIGNATURE_REQUIRED', request_id: headers['x-request-id'] })
     expect(await onlyLine()).toMatchObject({
@@ -130,8 +130,8 @@ describe('one line for every request', () => {
     })
   })
 
-  it('a bug is logged with its stack, without the data attached to it, and the client gets no detail', async () => {
-    const { status, text } = await ask('/bug')
+  it('logs an unexpected error with its stack but without attached data, and hides it from the client', async () => {
+    const { status, text } = await send('/bug')
     expect(status).toBe(500)
     expect(text).not.toContain('not a function')
     const line = await onlyLine()
@@ -140,19 +140,19 @@ describe('one line for every request', () => {
     expect(JSON.stringify(line)).not.toContain('s3cret')
   })
 
-  it('a client that leaves is marked as such', async () => {
-    const asking = request({ host: '127.0.0.1', port, path: '/slow', agent: false })
-    asking.end()
-    const [response] = (await once(asking, 'response')) as [IncomingMessage]
+  it('logs a request as aborted if the client disconnects', async () => {
+    const sent = request({ host: '127.0.0.1', port, path: '/slow', agent: false })
+    sent.end()
+    const [response] = (await once(sent, 'response')) as [IncomingMessage]
     await once(response, 'data')
     response.destroy()
     expect(await onlyLine()).toMatchObject({ route: '/slow', status: 200, aborted: true })
   })
 
-  it('is one count in the metrics too, by route and not by path', async () => {
-    await ask('/fine/a')
-    await ask('/fine/b')
-    await ask('/refused')
+  it('counts each request in the metrics by route, not by path', async () => {
+    await send('/fine/a')
+    await send('/fine/b')
+    await send('/refused')
     await expect.poll(() => lines.length).toBe(3)
     const text = await metrics.text()
     expect(text).toContain('terramirror_requests_total{route="/fine/:name",status="200",outcome="hit"} 2')
@@ -162,41 +162,41 @@ describe('one line for every request', () => {
   })
 })
 
-describe('what is refused before the app sees it', () => {
-  it.each(['POST', 'PUT', 'DELETE', 'OPTIONS', 'PATCH', 'TRACE'])('%s is not served', async (method) => {
-    const { status, headers, text } = await ask('/fine/a', method)
+describe('requests that are rejected before they reach the app', () => {
+  it.each(['POST', 'PUT', 'DELETE', 'OPTIONS', 'PATCH', 'TRACE'])('a %s request gets 405', async (method) => {
+    const { status, headers, text } = await send('/fine/a', method)
     expect([status, headers.allow]).toEqual([405, 'GET, HEAD'])
     expect(JSON.parse(text)).toMatchObject({ code: 'METHOD_NOT_ALLOWED', request_id: headers['x-request-id'] })
     expect(await onlyLine()).toMatchObject({ level: 'warn', route: 'refused', method, status: 405 })
   })
 
-  it('a hostile target is 400 and is not repeated, neither to the client nor in the log', async () => {
-    const answer = await askRaw('GET /fine/../s3cret HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
-    expect(answer).toMatch(/^HTTP\/1\.1 400 /)
-    expect(answer).toContain('HOSTILE_INPUT')
-    expect(answer).not.toContain('s3cret')
+  it('a malicious URL gets 400, and is echoed neither to the client nor to the log', async () => {
+    const response = await sendRaw('GET /fine/../s3cret HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
+    expect(response).toMatch(/^HTTP\/1\.1 400 /)
+    expect(response).toContain('HOSTILE_INPUT')
+    expect(response).not.toContain('s3cret')
     const line = await onlyLine()
     expect(line).toMatchObject({ level: 'warn', route: 'refused', status: 400, err: { code: 'HOSTILE_INPUT' } })
     expect(JSON.stringify(line)).not.toContain('s3cret')
   })
 
   it.each(['a b"c', 'a/../b', 'user@host', '[::1', 'a:99999', 'x?y'])(
-    'a Host header that is no host is 400 with a reason: %s',
+    'an invalid Host header gets 400 HOSTILE_INPUT: %s',
     async (host) => {
-      const answer = await askRaw(`GET /fine/a HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`)
-      expect(answer).toMatch(/^HTTP\/1\.1 400 /)
-      expect(answer).toContain('"code":"HOSTILE_INPUT"')
+      const response = await sendRaw(`GET /fine/a HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`)
+      expect(response).toMatch(/^HTTP\/1\.1 400 /)
+      expect(response).toContain('"code":"HOSTILE_INPUT"')
       expect(await onlyLine()).toMatchObject({ level: 'warn', status: 400, err: { code: 'HOSTILE_INPUT' } })
     },
   )
 
-  it('the answer to HEAD has no body', async () => {
-    const answer = await askRaw('HEAD /fine/%00 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
-    expect(answer).toMatch(/^HTTP\/1\.1 400 /)
-    expect(answer).toMatch(/\r\n\r\n$/)
+  it('the error response to HEAD has no body', async () => {
+    const response = await sendRaw('HEAD /fine/%00 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
+    expect(response).toMatch(/^HTTP\/1\.1 400 /)
+    expect(response).toMatch(/\r\n\r\n$/)
   })
 })
 
-it('a client of HTTP/1.0 without a Host, as load balancers send, is served', async () => {
-  expect(await askRaw('GET /fine/a HTTP/1.0\r\n\r\n')).toMatch(/^HTTP\/1\.[01] 200 /)
+it('an HTTP/1.0 request without a Host header, as load balancers send, is served', async () => {
+  expect(await sendRaw('GET /fine/a HTTP/1.0\r\n\r\n')).toMatch(/^HTTP\/1\.[01] 200 /)
 })

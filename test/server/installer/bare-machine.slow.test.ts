@@ -29,7 +29,7 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-bare-'))
   origin = await startOrigin()
   await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: [CURRENT_PLATFORM] })
-  const folder = join(directory, 'mirror')
+  const mirrorDirectory = join(directory, 'mirror')
   await using site = await startReleaseSite()
   const [terraform = ''] = findPrograms('terraform')
   const release = await site.publish('terraform', '1.15.5', {
@@ -38,12 +38,12 @@ beforeAll(async () => {
   })
   releaseKey = site.key.asciiArmor
   {
-    await using online = await startMirror({ origin, folder, config: { programs: site.programs } })
+    await using online = await startMirror({ origin, folder: mirrorDirectory, config: { programs: site.programs } })
     expect((await online.ask(release.archive)).status).toBe(200)
     expect((await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
   }
   const auth = { tokens: { ci: { sha256: hash('sha256', TOKEN) } } }
-  mirror = await spawnMirror({ origin, folder, config: { mode: 'sealed', auth, programs: {} } })
+  mirror = await spawnMirror({ origin, folder: mirrorDirectory, config: { mode: 'sealed', auth, programs: {} } })
   const [port, originPort] = [new URL(mirror.url).port, origin.address.split(':').at(-1)]
   network = await openLoneNetwork(join(directory, 'socket'), Number(port), Number(originPort))
 })
@@ -58,7 +58,7 @@ describe.runIf(ready).each([
   { system: 'Debian', download: 'curl -fsS --cacert ca.pem', runtime: ['LICENSE', 'bin'] },
   { system: 'BusyBox', download: 'SSL_CERT_FILE=ca.pem wget -qO-', runtime: ['LICENSE', 'bin', 'glibc'] },
 ] as const)(
-  'on $system without Node.js and Terraform, with only a sealed mirror in reach',
+  'installation on $system without Node.js or Terraform, with access only to a sealed mirror',
   ({ system, download, runtime }) => {
     let root: string
     let home: string
@@ -76,7 +76,7 @@ describe.runIf(ready).each([
     })
     afterAll(() => rm(root, { recursive: true }))
 
-    test('three lines lead to a finished init, without root', async () => {
+    test('install.sh, terramirror install and exec complete a terraform init without root', async () => {
       const lines = [
         `${download} ${mirror.url}install.sh | sh`,
         'terramirror install terraform@1.15.5 --terraform-keys release.asc',
@@ -86,20 +86,20 @@ describe.runIf(ready).each([
       expect(code, stderr).toBe(0)
       expect(stdout).toContain('successfully initialized')
       expect(stderr).toContain('1 cache hit')
-      // It was prepared, so the shims work.
+      // The provider was prepared, so the shims work.
       expect(await readdir(join(home, '.cache/terramirror'))).toContain('providers')
       expect(await readFile(join(home, '.terraform.lock.hcl'), 'utf8')).toContain(`${HOST}/acme/widget`)
       const [release = ''] = await readdir(join(home, '.local/bin/.terramirror'))
       expect(await readdir(join(home, '.local/bin/.terramirror', release, 'node'))).toEqual(runtime)
     })
 
-    test('the command of exec gets the variables of the caller, and none for the mirror or its libraries', async () => {
+    test("exec passes the caller's environment to the command, without the installer's own variables", async () => {
       const { stdout } = await run("TF_VAR_a-b= it's\\\n*", 'terramirror', 'exec', '--', 'env')
       expect(stdout).toContain("TF_VAR_a-b= it's\\\n*\n")
       expect(stdout).not.toMatch(/^(?:LD_|NODE_|MALLOC_|TERRAMIRROR_(?:URL|CA|COMMAND))/m)
     })
 
-    test('the installed command starts a mirror, which can install it in turn', async () => {
+    test('the installed CLI can start a mirror, whose install.sh works too', async () => {
       const script = [
         'terramirror exec --local -- env >/dev/null && terramirror local stop',
         'terramirror serve --set listen.port=9000 --set listen.tls=off --set admin=off >/dev/null 2>&1 & server=$!',

@@ -7,8 +7,8 @@ import { findPrograms } from '../../clients.ts'
 const DEBIAN = `cat chmod cp curl env find grep gzip ln mkdir mktemp mv readlink rm sed sha256sum sleep sort tar touch uname`
 
 /**
- * Creates a root file system in `parent` from this machine's programs. The root of BusyBox lacks libstdc++, so the mirror's
- * Node.js does not start there without help, as on Alpine.
+ * Creates a root file system in `parent` from this machine's programs. As on Alpine, the BusyBox root lacks libstdc++,
+ * so the mirror's Node.js does not start there without extra libraries.
  */
 export async function createRoot(parent: string, system: 'Debian' | 'BusyBox'): Promise<string> {
   const root = await mkdtemp(join(parent, 'root-'))
@@ -38,7 +38,7 @@ async function addProgram(root: string, name: string): Promise<void> {
   await addLibraries(root, program)
 }
 
-/** The start of a command line that runs a program in `root`, as a user without privileges. It needs a user namespace. */
+/** The start of a command line that runs a program in `root` as an unprivileged user. Needs a user namespace. */
 export function enterRoot(root: string): string[] {
   const mount = 'mount --rbind /dev "$0/dev" && mount --rbind /proc "$0/proc" && exec "$@"'
   const enter = ['unshare', '--map-user=1000', '--map-group=1000', `--root=${root}`, '--wd=/home/a user']

@@ -15,7 +15,10 @@ import { startTlsFront } from '../../fixtures/tls-front.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
 
-/* These machines claim another CPU type than the mirror's and use the Node.js of their PATH, which saves a large download. */
+/**
+ * These machines report a different CPU type than the mirror's, so they use the Node.js on their PATH. That saves a
+ * large download.
+ */
 
 let directory: string
 let origin: TestOrigin
@@ -30,7 +33,7 @@ beforeAll(async () => {
   origin = await startOrigin()
   mirror = await spawnMirror({ origin })
   script = (await mirror.ask('/install.sh')).body.toString()
-  nextScript = (await mirror.ask('/install.sh', askByAddress())).body.toString()
+  nextScript = (await mirror.ask('/install.sh', byIpAddress())).body.toString()
 })
 afterAll(async () => {
   for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
@@ -44,7 +47,7 @@ beforeEach(async () => {
   await symlink(process.execPath, join(home, 'tools/node'))
 })
 
-const askByAddress = () => ({ headers: { host: `127.0.0.1:${new URL(mirror.url).port}` } })
+const byIpAddress = () => ({ headers: { host: `127.0.0.1:${new URL(mirror.url).port}` } })
 const addTool = (name: string, body: string) =>
   writeFile(join(home, 'tools', name), `#!/bin/sh\n${body}\n`, { mode: 0o755 })
 const listReleases = () => readdir(join(home, 'bin/.terramirror'))
@@ -66,7 +69,7 @@ const terramirror = (args: string[], env?: NodeJS.ProcessEnv) => finish(start('t
 
 /** Serves the package of `nextScript` over http. `respond` may damage it. */
 async function startRelay(respond: (archive: Buffer, attempt: number) => Buffer | undefined) {
-  const { body } = await mirror.ask('/install/terramirror.tgz', askByAddress())
+  const { body } = await mirror.ask('/install/terramirror.tgz', byIpAddress())
   let attempts = 0
   const server = createServer((_, outgoing) => {
     const bytes = respond(body, ++attempts)
@@ -83,7 +86,7 @@ async function startRelay(respond: (archive: Buffer, attempt: number) => Buffer 
 }
 
 describe.runIf(hasPrograms('curl'))('install.sh', () => {
-  test('installs a command that knows its mirror and that CA, also for the admin API', async () => {
+  test("installs a CLI that knows its mirror's URL and CA, also for the admin API", async () => {
     const { code, stderr } = await install()
     expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining(`as ${home}/bin/terramirror.`) })
     mirror.clearLog()
@@ -94,16 +97,16 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect((await terramirror(['logout'])).stdout).toContain(mirror.url)
   })
 
-  test('a variable names another mirror, for which the installed CA does not count', async () => {
+  test('does not apply the installed CA to another mirror that TERRAMIRROR_URL names', async () => {
     await install()
     const { code, stderr } = await terramirror(['exec', '--', 'true'], {
-      TERRAMIRROR_URL: `https://${askByAddress().headers.host}/`,
+      TERRAMIRROR_URL: `https://${byIpAddress().headers.host}/`,
     })
     expect({ code, stderr }).toEqual({ code: 1, stderr: expect.stringContaining('127.0.0.1') })
     expect(stderr).toContain('is not trusted')
   })
 
-  test('downloads nothing the second time, but repairs a damaged release', async () => {
+  test('downloads nothing on a second run, but repairs a damaged installation', async () => {
     await install()
     expect((await install()).stderr).not.toContain('downloading')
     await rm(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/dist/forwarder.js'))
@@ -111,7 +114,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await terramirror(['--version'])).toMatchObject({ code: 0 })
   })
 
-  test('upgrades in place, and deletes a release only days after it was replaced', async () => {
+  test('upgrades in place, and deletes the old release only days after it was replaced', async () => {
     await install()
     const [first] = await listReleases()
     const age = () => utimes(join(home, 'bin/.terramirror', `${first}`), 0, 0)
@@ -143,14 +146,14 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     ['[::1]', { no_proxy: '::1' }, 'none'],
     ['127.1.2.3', { no_proxy: '127.0.0.0/16' }, 'set'],
     ['mirror.corp.test', { no_proxy: 'orp.test,,corp.test:80,127.0.0.0/8' }, 'set'],
-  ])('for %s with %j, the proxy of downloads is: %s', async (host, env, proxy) => {
+  ])('applies no_proxy to downloads: for the host %s with %j, the proxy is %s', async (host, env, proxy) => {
     await addTool('curl', 'echo "proxy: $(printenv http_proxy || echo none)" >&2; exit 1')
     const child = start('sh', ['-s', 'bin', '--mirror', `https://${host}`], { ...env, http_proxy: 'set' })
     child.stdin.end(script)
     expect((await finish(child)).stderr).toContain(`proxy: ${proxy}`)
   })
 
-  test('does not take a redirect for a damaged archive', async () => {
+  test('reports a redirect as a redirect, not as a damaged archive', async () => {
     await using moved = createServer((_, outgoing) => outgoing.writeHead(301, { Location: mirror.url }).end())
     await once(moved.listen(0, '127.0.0.1'), 'listening')
     const { stderr } = await install(script, '--mirror', `http://127.0.0.1:${(moved.address() as AddressInfo).port}`)
@@ -162,14 +165,14 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await install()).toMatchObject({ code: 0 })
   })
 
-  test('several jobs can run it at once', async () => {
+  test('succeeds when several jobs run the script concurrently', async () => {
     const runs = await Promise.all([install(), install(), install()])
     expect(runs.map(({ code }) => code)).toEqual([0, 0, 0])
     expect(await listReleases()).toEqual([await activeRelease()])
     expect(await terramirror(['--version'])).toMatchObject({ code: 0 })
   })
 
-  test('does nothing if it is truncated at any line', async () => {
+  test('installs nothing if the script is truncated at any line', async () => {
     const lines = script.trimEnd().split('\n')
     for (let count = 1; count < lines.length; count++) await install(lines.slice(0, count).join('\n'))
     expect(await readdir(home)).toEqual(['tools'])
@@ -178,7 +181,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   test.each([
     ['a changed archive', (archive: Buffer) => Buffer.from(archive).fill(0, 5_000, 5_001), 'this script expects'],
     ['half an archive', (archive: Buffer) => archive.subarray(0, archive.length / 2), 'curl: (18)'],
-  ])('rejects %s, and leaves the previous command as it was', async (_, damage, reason) => {
+  ])('rejects %s, and leaves the installed CLI unchanged', async (_, damage, reason) => {
     await install()
     const before = await listReleases()
     using relay = await startRelay(damage)
@@ -208,7 +211,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
       expect([text.includes(cert.trim()), text.includes('PRIVATE')]).toEqual([true, false])
   })
 
-  test('tries again if a replica has another release', async () => {
+  test('retries the download if a replica serves an archive with another checksum', async () => {
     using relay = await startRelay((archive, attempt) => (attempt < 3 ? Buffer.alloc(archive.length) : archive))
     expect(await install(nextScript, ...relay.args)).toMatchObject({ code: 0 })
   })
@@ -216,7 +219,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   test.each([
     ['SIGINT', 1],
     ['SIGKILL', 2],
-  ] as const)('%s during a download leaves the previous command working', async (signal, entries) => {
+  ] as const)('%s during a download leaves the previously installed CLI working', async (signal, entries) => {
     await install()
     using relay = await startRelay(() => undefined)
     const child = startInstall(nextScript, ...relay.args)
@@ -232,7 +235,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     ['Linux', 'offline package'],
     ['Darwin', 'brew install node'],
     ['MINGW64_NT-10.0', 'npm install --global'],
-  ])('on %s without a usable Node.js, prints the line that helps', async (system, line) => {
+  ])('prints installation advice on %s if there is no usable Node.js', async (system, line) => {
     await rm(join(home, 'tools/node'))
     await addTool('node', 'exit 1')
     await addTool('uname', `case $1 in -s) echo ${system} ;; *) echo s390x ;; esac`)
@@ -240,14 +243,14 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await readdir(join(home, 'bin')).catch(() => [])).not.toContain('terramirror')
   })
 
-  test('says so if the directory is not on the PATH, or another command comes first', async () => {
+  test('warns if the install directory is not on the PATH, or another terramirror comes first', async () => {
     expect((await finish(startInstall(script, 'other'))).stderr).toContain(`export PATH="${home}/other:$PATH"`)
     await mkdir(join(home, 'bin'))
     await writeFile(join(home, 'bin/terramirror'), '', { mode: 0o755 })
     expect((await finish(startInstall(script, 'tools'))).stderr).toContain(`${home}/bin/terramirror comes first`)
   })
 
-  test('says so if it replaces the link of another installation, and a copy of its own link says what is missing', async () => {
+  test("reports replacing another installation's symlink, and a copied launcher names what is missing", async () => {
     await mkdir(join(home, 'bin'))
     await symlink('/opt/terramirror/terramirror', join(home, 'bin/terramirror'))
     expect((await install()).stderr).toContain('replacing the link to /opt/terramirror/terramirror')
@@ -258,24 +261,24 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     })
   })
 
-  test('behind a reverse proxy with a path and a company CA, remembers the given URL and CA, also in an upgrade', async () => {
+  test('remembers --mirror and --ca-file for later runs, behind a reverse proxy with a path prefix', async () => {
     await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-    await using front = await startTlsFront({ prefix: '/mirror', target: plain.url })
-    await writeFile(join(home, 'company.pem'), front.caPem)
-    const text = (await plain.ask('/install.sh', { headers: { host: new URL(front.url).host } })).body.toString()
+    await using proxy = await startTlsFront({ prefix: '/mirror', target: plain.url })
+    await writeFile(join(home, 'company.pem'), proxy.caPem)
+    const text = (await plain.ask('/install.sh', { headers: { host: new URL(proxy.url).host } })).body.toString()
     const forwarded = { headers: { host: 'mirror.example.test', 'x-forwarded-proto': 'https' } }
     expect((await plain.ask('/install.sh', forwarded)).body.toString()).toContain("='https://mirror.example.test/'")
     expect(await install(text)).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('--mirror URL --ca-file FILE'),
     })
-    expect(await install(text, '--mirror', front.url, '--ca-file', 'company.pem')).toMatchObject({ code: 0 })
+    expect(await install(text, '--mirror', proxy.url, '--ca-file', 'company.pem')).toMatchObject({ code: 0 })
     await rm(join(home, 'company.pem'))
-    expect(await install(text)).toMatchObject({ code: 0, stderr: expect.stringContaining(front.url) })
+    expect(await install(text)).toMatchObject({ code: 0, stderr: expect.stringContaining(proxy.url) })
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
   })
 
-  test("uses the system's CAs too, as for a reverse proxy in front of a mirror with its own CA", async () => {
+  test("also trusts the system's CAs, as needed for a reverse proxy in front of a mirror with its own CA", async () => {
     await writeFile(join(home, 'system.pem'), mirror.caPem)
     const env = { SSL_CERT_FILE: join(home, 'system.pem') }
     const child = start('sh', ['-s', 'bin'], env)
@@ -289,7 +292,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
 })
 
 test.runIf(hasPrograms('npm'))(
-  'npm installs the package without a registry, and the command knows its mirror',
+  "npm installs the CLI from the mirror without a registry, and the CLI knows the mirror's URL",
   async () => {
     await writeFile(join(home, 'ca.pem'), mirror.caPem)
     const flags = ['--global', '--prefix', home, '--cafile', 'ca.pem', '--registry', 'http://127.0.0.1:9', '--no-audit']

@@ -40,15 +40,15 @@ afterAll(async () => {
   await rm(application, { recursive: true })
 })
 
-test('a missing program file is an outage that ends when the file is back', async () => {
+test('the installer returns 503 while a program file is missing, and recovers when the file is back', async () => {
   await rename(join(application, 'package.json'), join(application, 'away'))
-  const answer = await mirror.ask('/install/terramirror.tgz')
+  const response = await mirror.ask('/install/terramirror.tgz')
   await rename(join(application, 'away'), join(application, 'package.json'))
-  expect([answer.status, answer.json().code]).toEqual([503, 'PROGRAM_MISSING'])
+  expect([response.status, response.json().code]).toEqual([503, 'PROGRAM_MISSING'])
   expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
 })
 
-test('the script has the checksum of every archive, and none of them needs credentials or may be cached', async () => {
+test("install.sh has every archive's checksum, and all installer files are public and sent with no-store", async () => {
   const script = (await mirror.ask('/install.sh')).body.toString()
   for (const path of PATHS) {
     const { status, headers, body } = await mirror.ask(path)
@@ -61,32 +61,35 @@ test('the script has the checksum of every archive, and none of them needs crede
   await expect.poll(() => readdir(join(mirror.dataDir, 'tmp'))).toEqual([])
 })
 
-test("the package has the program, its manual and its licenses, and none of the operator's files", async () => {
+test("the CLI package has the program, manual and licenses, and none of the operator's files", async () => {
   const { body: input } = await mirror.ask('/install/terramirror.tgz')
   const names = execFileSync('tar', ['-tz'], { input, encoding: 'utf8' }).replaceAll('package/', '').split('\n')
-  const wanted = ['dist/terramirror.js', 'docs/exec.md', 'THIRD-PARTY-LICENSES.txt', 'node_modules/openpgp/LICENSE']
-  expect(names).toEqual(expect.arrayContaining(wanted))
+  const expected = ['dist/terramirror.js', 'docs/exec.md', 'THIRD-PARTY-LICENSES.txt', 'node_modules/openpgp/LICENSE']
+  expect(names).toEqual(expect.arrayContaining(expected))
   expect(names.filter((name) => SECRETS.includes(name))).toEqual([])
 })
 
-test('another replica or a restart serves the same script, so a pinned checksum holds', async () => {
+test('a second mirror process serves an identical install.sh, so a pinned checksum stays valid', async () => {
   await using other = await spawnApplication()
   const [first, second] = await Promise.all([mirror.ask('/install.sh'), other.ask('/install.sh')])
   expect(second.body.toString()).toBe(first.body.toString())
 })
 
-test.runIf(hasPrograms('shellcheck'))('the script is portable sh, whatever the URL of the mirror', async () => {
-  const { body: input } = await mirror.ask('/install.sh')
-  expect(input.toString()).toContain("default_mirror='https://mirror.example.test/it'\\''s/'")
-  execFileSync(findPrograms('shellcheck')[0] ?? '', ['--shell=sh', '-'], { input, encoding: 'utf8' })
-})
+test.runIf(hasPrograms('shellcheck'))(
+  "install.sh passes shellcheck as POSIX sh, even with a quote in the mirror's URL",
+  async () => {
+    const { body: input } = await mirror.ask('/install.sh')
+    expect(input.toString()).toContain("default_mirror='https://mirror.example.test/it'\\''s/'")
+    execFileSync(findPrograms('shellcheck')[0] ?? '', ['--shell=sh', '-'], { input, encoding: 'utf8' })
+  },
+)
 
-test('an operator can turn it all off, without a restart', async () => {
+test('installer.enabled: false turns off all installer routes without a restart', async () => {
   await using off = await startMirror({ origin, config: { auth } })
   await off.reload({ auth, installer: { enabled: false } })
   for (const path of PATHS) {
-    const answer = await off.ask(path)
-    expect([answer.status, answer.json().error]).toEqual([404, expect.stringContaining('installer.enabled')])
+    const response = await off.ask(path)
+    expect([response.status, response.json().error]).toEqual([404, expect.stringContaining('installer.enabled')])
   }
   expect((await off.ask('/', { headers: { authorization: 'Bearer token' } })).body.toString()).not.toContain(
     'install.sh',

@@ -6,7 +6,7 @@ import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
 import { recordingLog } from '../mirror/parts-fixture.ts'
 
-test('at the limit, idle connections make room, further requests get 503, and running ones finish', async () => {
+test('at maxConnections, idle connections are closed, extra requests get 503, and running requests finish', async () => {
   await using origin = await startOrigin()
   await origin.publish({ provider: 'acme/slow', version: '1.0.0' })
   await using mirror = await startMirror({ origin, config: { listen: { port: 0, maxConnections: 16 } } })
@@ -25,7 +25,7 @@ test('at the limit, idle connections make room, further requests get 503, and ru
   }
   await expect.poll(() => closed).toBe(12)
   expect((await mirror.ask('/healthz')).status).toBe(200)
-  // The mirror repeats the download that breaks.
+  // The mirror retries the interrupted download.
   await origin.until(() => origin.count('archive') === 1)
   await origin.stop()
   await origin.start()
@@ -37,7 +37,7 @@ test.each([
   [1_024, 341, 1],
   [4_096, 2_048, 1],
   [65_536, 4_096, 0],
-])('%d open files allow %d connections', (openFiles, connections, warnings) => {
+])('a limit of %d open files allows %d connections', (openFiles, connections, warnings) => {
   const { log, lines } = recordingLog()
   expect([fitOpenFiles(4_096, log, openFiles), lines.length]).toEqual([connections, warnings])
 })

@@ -5,11 +5,11 @@ import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
 import { openListener } from '../../../src/server/listener/listener.ts'
 
-/** Far beyond the limit of a test: a stop that waits for it does not end. */
+/** Far beyond the test timeout, so a shutdown that waits for it fails the test. */
 const GRACE_MS = 600_000
 
 test.skipIf(process.platform !== 'linux')(
-  'a stop ends also where one client port leads to two addresses of ours',
+  "shutdown closes both connections if one client port is connected to two of the server's addresses",
   async () => {
     const accepted: Socket[] = []
     const both = Promise.withResolvers<void>()
@@ -18,7 +18,7 @@ test.skipIf(process.platform !== 'linux')(
       key: 'listen',
       identity: undefined,
       handle: (_, outgoing) => outgoing.end(),
-      // As a front does with connections on which nothing came yet.
+      // Hold the socket, as `SocketFastPath` does until a request arrives.
       accept: (socket) => {
         socket.on('error', () => undefined)
         if (accepted.push(socket) === 2) both.resolve()
@@ -57,7 +57,7 @@ async function pipeline(count: number, handle: RequestListener) {
   return { socket, [Symbol.asyncDispose]: () => listener.close(0) }
 }
 
-test('pipelined requests are all answered, one at a time', async () => {
+test('pipelined requests are all served, one at a time', async () => {
   let running = 0
   await using client = await pipeline(500, (_, outgoing) => {
     running++
@@ -66,7 +66,7 @@ test('pipelined requests are all answered, one at a time', async () => {
   expect((await text(client.socket)).match(/<\d+>/g)).toEqual(Array(500).fill('<1>'))
 })
 
-test('a connection with too many waiting requests is closed', async () => {
+test('a connection with too many waiting pipelined requests is closed', async () => {
   await using client = await pipeline(2_000, () => undefined)
   await expect.poll(() => client.socket.resume().destroyed).toBe(true)
 })

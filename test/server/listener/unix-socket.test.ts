@@ -7,17 +7,17 @@ import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Listener, openListener } from '../../../src/server/listener/listener.ts'
 
-let folder: string
+let directory: string
 let path: string
 const opened: Listener[] = []
 
 beforeEach(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-socket-'))
-  path = join(folder, 'run', 'admin.sock')
+  directory = await mkdtemp(join(tmpdir(), 'test-socket-'))
+  path = join(directory, 'run', 'admin.sock')
 })
 afterEach(async () => {
   for (const listener of opened.splice(0)) await listener.close(0)
-  await rm(folder, { recursive: true, force: true })
+  await rm(directory, { recursive: true, force: true })
 })
 
 async function open(socket = path): Promise<Listener> {
@@ -32,11 +32,11 @@ async function open(socket = path): Promise<Listener> {
   return listener
 }
 
-async function ask(): Promise<string> {
-  const asked = request({ socketPath: path, path: '/', agent: false })
-  asked.end()
-  const [answer] = await once(asked, 'response')
-  return (await answer.toArray()).join('')
+async function get(): Promise<string> {
+  const sent = request({ socketPath: path, path: '/', agent: false })
+  sent.end()
+  const [response] = await once(sent, 'response')
+  return (await response.toArray()).join('')
 }
 
 /** A process that listens there, as an earlier Terramirror would. */
@@ -54,9 +54,9 @@ async function kill(child: ChildProcess): Promise<void> {
   await ended
 }
 
-test('the socket is for this user only, in a folder created for it, and is removed with its listener', async () => {
+test('the Unix socket has mode 0600 in a new private directory, and is removed when the listener closes', async () => {
   const listener = await open()
-  expect(await ask()).toBe('here')
+  expect(await get()).toBe('here')
   expect((await lstat(path)).mode & 0o777).toBe(0o600)
   expect((await lstat(dirname(path))).mode & 0o777).toBe(0o700)
   expect(await readdir(dirname(path))).toEqual(['admin.sock'])
@@ -64,14 +64,14 @@ test('the socket is for this user only, in a folder created for it, and is remov
   expect(await readdir(dirname(path))).toEqual([])
 })
 
-test('the socket of a killed process is replaced', async () => {
+test('the stale Unix socket of a killed process is replaced', async () => {
   await kill(await listenElsewhere())
   expect((await lstat(path)).isSocket()).toBe(true)
   await open()
-  expect(await ask()).toBe('here')
+  expect(await get()).toBe('here')
 })
 
-test('a socket in use is an error, and stays', async () => {
+test('listening fails if another process uses the Unix socket, and leaves that socket alone', async () => {
   const child = await listenElsewhere()
   const { ino } = await lstat(path)
   await expect(open()).rejects.toThrow(`cannot listen on the socket ${path}: another process listens there; stop it`)
@@ -79,41 +79,44 @@ test('a socket in use is an error, and stays', async () => {
   await kill(child)
 })
 
-test('a second listener on the same socket is refused, and the first continues', async () => {
+test('a second listener on the same Unix socket fails, and the first keeps serving', async () => {
   await open()
   await expect(open()).rejects.toThrow('another process listens there')
-  expect(await ask()).toBe('here')
+  expect(await get()).toBe('here')
 })
 
-test('a file that is no socket is never removed', async () => {
+test("a regular file at the socket's path is never removed", async () => {
   await mkdir(dirname(path), { mode: 0o700 })
   await writeFile(path, 'precious')
   await expect(open()).rejects.toThrow('a file that is not a socket exists there')
   expect((await lstat(path)).isFile()).toBe(true)
 })
 
-test.each([0o770, 0o707, 0o1777])('a folder that others can write (0%o) is refused, with advice', async (mode) => {
-  await mkdir(dirname(path))
-  await chmod(dirname(path), mode)
-  const advice = join(dirname(path), 'terramirror', 'admin.sock')
-  await expect(open()).rejects.toThrow(
-    `other users can write to its directory; use a directory below it, such as ${advice}`,
-  )
-  expect(await readdir(dirname(path))).toEqual([])
-  path = advice
-  await open()
-  expect(await ask()).toBe('here')
+test.each([0o770, 0o707, 0o1777])(
+  'a socket directory that other users can write (0%o) is rejected, with advice',
+  async (mode) => {
+    await mkdir(dirname(path))
+    await chmod(dirname(path), mode)
+    const advice = join(dirname(path), 'terramirror', 'admin.sock')
+    await expect(open()).rejects.toThrow(
+      `other users can write to its directory; use a directory below it, such as ${advice}`,
+    )
+    expect(await readdir(dirname(path))).toEqual([])
+    path = advice
+    await open()
+    expect(await get()).toBe('here')
+  },
+)
+
+test('a socket path that is too long is rejected, not truncated', async () => {
+  await expect(open(join(directory, 'a'.repeat(100), 'admin.sock'))).rejects.toThrow('its path is longer than 98 bytes')
 })
 
-test('a path that is too long is refused, not cut off', async () => {
-  await expect(open(join(folder, 'a'.repeat(100), 'admin.sock'))).rejects.toThrow('its path is longer than 98 bytes')
-})
-
-test('closing ends idle connections on a socket at once, and running answers after the grace', async () => {
+test('closing a Unix socket listener does not wait for idle connections', async () => {
   const listener = await open()
   const idle = request({ socketPath: path, path: '/', headers: { connection: 'keep-alive' } })
   idle.end()
-  const [answer] = await once(idle, 'response')
-  await answer.toArray()
+  const [response] = await once(idle, 'response')
+  await response.toArray()
   await listener.close(600_000)
 })

@@ -5,7 +5,7 @@ import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
 import { documentRequest, failureOf, origin, startClient, startServer } from './origin-fixture.ts'
 
 test.each(['1.1.1.1', '8.8.8.8', '2606:4700::1111', '64:ff9b::8.8.8.8', '::ffff:8.8.8.8', '2002:0808:0808::1'])(
-  '%s is public',
+  'the IP address %s is classified as public',
   (address) => {
     expect(classifyAddress(address)).toBe('public')
   },
@@ -24,7 +24,7 @@ test.each([
   '::ffff:127.0.0.1',
   '64:ff9b::10.0.0.1',
   '2002:0a00:0001::1',
-])('%s is private: an origin may permit it', (address) => {
+])('the IP address %s is classified as private', (address) => {
   expect(classifyAddress(address)).toBe('private')
 })
 
@@ -61,7 +61,7 @@ test.each([
   expect(classifyAddress(address)).toBe('forbidden')
 })
 
-const loopbackSpellings = [
+const loopbackForms = [
   '127.0.0.1',
   '127.1',
   '0x7f.1',
@@ -79,7 +79,7 @@ const loopbackSpellings = [
   'LOCALHOST',
 ]
 
-test.each(loopbackSpellings)('loopback spelt https://%s is refused before a socket opens', async (host) => {
+test.each(loopbackForms)('the loopback address https://%s is blocked before a socket opens', async (host) => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(undefined)
   const error = await failureOf(client.fetchDocument(documentRequest(`https://${host}:${server.port}/x`)))
@@ -97,7 +97,7 @@ test.each([
   '0xa9fea9fe',
   '[fd00:ec2::254]',
   '[fe80::1]',
-])('the rules refuse https://%s even where private addresses are allowed', (host) => {
+])('https://%s is blocked even with allowPrivateAddresses', (host) => {
   const check = createUrlRules({
     hostname: origin,
     hasAddress: false,
@@ -109,7 +109,7 @@ test.each([
 })
 
 // Systems connect 0.0.0.0 to loopback, so the server would be reached.
-test.each(['0.0.0.0', '0'])('nobody connects to https://%s where private addresses are allowed', async (host) => {
+test.each(['0.0.0.0', '0'])('no connection is made to https://%s, even with allowPrivateAddresses', async (host) => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(undefined, { allowPrivateAddresses: true })
   const error = await failureOf(client.fetchDocument(documentRequest(`https://${host}:${server.port}/x`)))
@@ -117,7 +117,7 @@ test.each(['0.0.0.0', '0'])('nobody connects to https://%s where private address
   expect(server.sockets.size + server.requests.length).toBe(0)
 })
 
-test.each(loopbackSpellings)('a redirect to loopback spelt %s is refused', async (host) => {
+test.each(loopbackForms)('a redirect to the loopback address %s is blocked', async (host) => {
   await using inner = await startServer((_request, response) => response.end('secret'))
   await using server = await startServer((_request, response) => {
     // Headers are bytes: what is not ASCII comes percent-encoded.
@@ -131,19 +131,19 @@ test.each(loopbackSpellings)('a redirect to loopback spelt %s is refused', async
   expect(inner.sockets.size + inner.requests.length).toBe(0)
 })
 
-test('the address of the origin permits no other host at the same address', async () => {
+test("an origin's configured private address is not allowed for other hosts", async () => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(server)
   const error = await failureOf(client.fetchDocument(documentRequest(`https://127.0.0.1:${server.port}/`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
 })
 
-test('private addresses are reached where the origin allows them, by literal and by DNS', async () => {
+test('allowPrivateAddresses allows private addresses, both as literals and through DNS', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(undefined, { allowPrivateAddresses: true })
   for (const host of ['127.0.0.1', 'localhost']) {
-    const answer = await client.fetchDocument(documentRequest(`https://${host}:${server.port}/`))
-    expect(answer.status).toBe(200)
+    const response = await client.fetchDocument(documentRequest(`https://${host}:${server.port}/`))
+    expect(response.status).toBe(200)
   }
 })
 
@@ -152,7 +152,7 @@ test.each([
   ['file:///etc/passwd', 'file:'],
   ['ftp://registry.test.example/x', 'ftp:'],
   ['https://user:secret@registry.test.example/x', 'user name'],
-])('%s is refused', async (url, reason) => {
+])('the URL %s is blocked for its scheme or embedded credentials', async (url, reason) => {
   await using server = await startServer((_request, response) => response.end())
   await using client = await startClient(server)
   const error = await failureOf(client.fetchDocument(documentRequest(url)))
@@ -163,7 +163,7 @@ test.each([
 })
 
 test.each(['http://registry.test.example/', 'https://a:b@registry.test.example/', 'file:///etc/passwd'])(
-  'a redirect to %s is refused',
+  'a redirect to %s is blocked',
   async (location) => {
     await using server = await startServer((_request, response) => response.writeHead(302, { location }).end())
     await using client = await startClient(server)
@@ -172,7 +172,7 @@ test.each(['http://registry.test.example/', 'https://a:b@registry.test.example/'
   },
 )
 
-test('allowedHosts limits documents and redirects to the named hosts and the origin', async () => {
+test('allowedHosts limits requests and redirects to the listed hosts and the origin', async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/away') response.writeHead(302, { location: `https://localhost:${server.port}/` }).end()
     else response.end('{}')
@@ -188,7 +188,7 @@ test('allowedHosts limits documents and redirects to the named hosts and the ori
   }
 })
 
-test('an address keeps SNI, Host and the certificate check on the name', async () => {
+test("with an address override, SNI, Host and the certificate check still use the origin's name", async () => {
   const servernames: (string | false | null | undefined)[] = []
   await using server = await startServer((request, response) => {
     servernames.push('servername' in request.socket ? String(request.socket.servername) : undefined)
@@ -207,7 +207,7 @@ test('an address keeps SNI, Host and the certificate check on the name', async (
   expect(error.code).toBe('UPSTREAM_TLS')
 })
 
-test('an address that is a name may resolve to a private address', async () => {
+test('an address override that is a host name may resolve to a private address', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(undefined, {
     hostname: 'cdn.test.example' as Hostname,

@@ -9,7 +9,7 @@ const url = `https://${origin}/provider.zip`
 const archive = randomBytes(3_000_000)
 
 /** Sends a part of the archive and breaks the connection. */
-function tear(response: ServerResponse, headers: Record<string, string | number>, bytes: Buffer) {
+function sendAndDisconnect(response: ServerResponse, headers: Record<string, string | number>, bytes: Buffer) {
   response.writeHead(headers['content-range'] === undefined ? 200 : 206, headers)
   response.write(bytes, () => setTimeout(() => response.destroy(), 20))
 }
@@ -18,19 +18,19 @@ function rangeStart(request: IncomingMessage): number {
   return Number(/^bytes=(\d+)-$/.exec(request.headers.range ?? '')?.[1] ?? 0)
 }
 
-/** Serves `archive` with ranges; every answer but the last breaks after a megabyte. */
-function serveTorn(headers: Record<string, string>) {
+/** Serves `archive` with ranges. Every response but the last is interrupted after a megabyte. */
+function serveInterrupted(headers: Record<string, string>) {
   return (request: IncomingMessage, response: ServerResponse) => {
     const start = rangeStart(request)
     const rest = archive.subarray(start)
     const range = start === 0 ? {} : { 'content-range': `bytes ${start}-${archive.length - 1}/${archive.length}` }
     const all = { ...headers, ...range, 'content-length': rest.length }
-    if (rest.length > 1_000_000) tear(response, all, rest.subarray(0, 1_000_000))
+    if (rest.length > 1_000_000) sendAndDisconnect(response, all, rest.subarray(0, 1_000_000))
     else response.writeHead(start === 0 ? 200 : 206, all).end(rest)
   }
 }
 
-test('an archive arrives complete, with its size, and no encoding is requested', async () => {
+test('an archive is downloaded completely with its size, and requested without compression', async () => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-length': archive.length }).end(archive),
   )
@@ -53,8 +53,8 @@ test.each([
     'Sun, 06 Nov 1994 08:49:37 GMT',
   ],
   ['nothing but its size', {}, undefined],
-])('a torn archive is resumed where it broke off, by %s', async (_name, headers, ifRange) => {
-  await using server = await startServer(serveTorn(headers))
+])('an interrupted download is resumed with Range, validated by %s', async (_name, headers, ifRange) => {
+  await using server = await startServer(serveInterrupted(headers))
   await using client = await startClient(server, { retries: 1 })
   const { bytes, restarts } = await readArchive(await client.openArchive(archiveRequest(url)))
   expect(bytes.equals(archive)).toBe(true)
@@ -68,11 +68,11 @@ test.each([
   expect(client.observed.retried).toEqual(['torn', 'torn'])
 })
 
-test('an archive that has begun to arrive outlasts more failed connections than are retried, and is resumed', async () => {
-  const serve = serveTorn({ etag: '"one"' })
+test('a started download survives more connection failures than the retry limit, and is resumed', async () => {
+  const serve = serveInterrupted({ etag: '"one"' })
   await using server = await startServer((request, response) => {
-    const isAway = server.requests.length > 1 && server.requests.length <= 9
-    return isAway ? request.socket.destroy() : serve(request, response)
+    const isDown = server.requests.length > 1 && server.requests.length <= 9
+    return isDown ? request.socket.destroy() : serve(request, response)
   })
   await using client = await startClient(server, { retries: 1 })
   const { bytes, restarts } = await readArchive(await client.openArchive(archiveRequest(url)))
@@ -80,7 +80,7 @@ test('an archive that has begun to arrive outlasts more failed connections than 
   expect(server.requests.slice(1, 10).map(({ headers }) => headers.range)).toEqual(Array(9).fill('bytes=1000000-'))
 })
 
-test('an archive whose first connections fail is given up after the retries', async () => {
+test('a download that never starts fails once its retries are used up', async () => {
   await using server = await startServer((request) => request.socket.destroy())
   await using client = await startClient(server, { retries: 1 })
   expect((await failureOf(client.openArchive(archiveRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
@@ -111,7 +111,7 @@ test.each<[string, (request: IncomingMessage, response: ServerResponse) => void,
     3,
   ],
   [
-    'another part than the one asked for',
+    'a different range than requested',
     (request, response) => {
       if (request.headers.range === undefined) return response.writeHead(200).end(changed)
       return response
@@ -128,10 +128,14 @@ test.each<[string, (request: IncomingMessage, response: ServerResponse) => void,
     },
     3,
   ],
-])('after a tear, %s means a restart and the right bytes', async (_name, then, requests) => {
+])('a download restarts from the beginning if the attempt to resume it gets %s', async (_name, then, requests) => {
   await using server = await startServer((request, response) => {
     if (server.requests.length > 1) return then(request, response)
-    return tear(response, { etag: '"one"', 'content-length': archive.length }, archive.subarray(0, 1_000_000))
+    return sendAndDisconnect(
+      response,
+      { etag: '"one"', 'content-length': archive.length },
+      archive.subarray(0, 1_000_000),
+    )
   })
   await using client = await startClient(server)
   const { bytes, restarts } = await readArchive(await client.openArchive(archiveRequest(url)))
@@ -140,23 +144,24 @@ test.each<[string, (request: IncomingMessage, response: ServerResponse) => void,
   expect(server.requests.length).toBe(requests)
 })
 
-test('if an answer breaks off before its first byte, the size comes from the next one', async () => {
+test('if a response is interrupted before its first byte, the archive size comes from the next response', async () => {
   await using server = await startServer((_request, response) => {
-    if (server.requests.length === 1) return tear(response, { 'content-length': 9_000_000 }, Buffer.alloc(0))
+    if (server.requests.length === 1)
+      return sendAndDisconnect(response, { 'content-length': 9_000_000 }, Buffer.alloc(0))
     return response.writeHead(200, { 'content-length': archive.length }).end(archive)
   })
   await using client = await startClient(server)
   const stream = await client.openArchive(archiveRequest(url))
   expect(stream.size).toBe(9_000_000)
   const sizes: unknown[] = []
-  for await (const piece of stream) if (piece.kind === 'restart') sizes.push(stream.size)
+  for await (const chunk of stream) if (chunk.kind === 'restart') sizes.push(stream.size)
   expect(sizes).toEqual([archive.length])
 })
 
-test('an archive of unknown length without validator restarts after it broke off', async () => {
+test('an interrupted download without a length or validator restarts from the beginning', async () => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length > 1) return response.end(archive)
-    return tear(response, {}, archive.subarray(0, 1_000_000))
+    return sendAndDisconnect(response, {}, archive.subarray(0, 1_000_000))
   })
   await using client = await startClient(server)
   const { bytes, restarts } = await readArchive(await client.openArchive(archiveRequest(url)))
@@ -168,12 +173,12 @@ test.each([
   ['gzip', gzipSync(archive)],
   ['zstd', zstdCompressSync(archive)],
 ])(
-  'an archive that comes encoded as %s all the same is decoded, and starts again after a tear',
+  'an archive that arrives %s-encoded is decoded, and restarts instead of resuming if interrupted',
   async (encoding, body) => {
     await using server = await startServer((_request, response) => {
       const headers = { 'content-encoding': encoding, 'content-length': body.length, etag: '"one"' }
       if (server.requests.length > 1) return response.writeHead(200, headers).end(body)
-      return tear(response, headers, body.subarray(0, 1_000_000))
+      return sendAndDisconnect(response, headers, body.subarray(0, 1_000_000))
     })
     await using client = await startClient(server)
     const stream = await client.openArchive(archiveRequest(url))
@@ -184,11 +189,11 @@ test.each([
   },
 )
 
-test('an archive without progress fails after the retries', async () => {
+test('a download that makes almost no progress fails once its retries are used up', async () => {
   await using server = await startServer((request, response) => {
     const start = rangeStart(request)
     const range = start === 0 ? {} : { 'content-range': `bytes ${start}-${archive.length - 1}/${archive.length}` }
-    tear(
+    sendAndDisconnect(
       response,
       { etag: '"one"', 'content-length': archive.length - start, ...range },
       archive.subarray(start, start + 10),
@@ -201,7 +206,7 @@ test('an archive without progress fails after the retries', async () => {
   expect(server.requests.length).toBe(3)
 })
 
-test('an archive that stalls is resumed', async () => {
+test('a stalled download is resumed', async () => {
   await using server = await startServer((request, response) => {
     const start = rangeStart(request)
     const headers = { etag: '"one"', 'content-length': archive.length - start }
@@ -215,7 +220,7 @@ test('an archive that stalls is resumed', async () => {
   expect(client.observed.retried).toEqual(['timeout'])
 })
 
-test('an archive below the minimum rate fails', async () => {
+test('a download that is slower than minBytesPerSecond fails', async () => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': archive.length })
     const timer = setInterval(() => response.write(Buffer.alloc(50)), 50)
@@ -228,21 +233,21 @@ test('an archive below the minimum rate fails', async () => {
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test('a slow reader does not count against the upstream', async () => {
+test("a slow reader does not trigger the upstream's idle timeout or minimum rate", async () => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-length': archive.length }).end(archive),
   )
   await using client = await startClient(server, { idleTimeoutMs: 200, minBytesPerSecond: 1_000_000, retries: 0 })
   const hash = createHash('sha256')
   let pauses = 0
-  for await (const piece of await client.openArchive(archiveRequest(url))) {
-    if (piece.kind === 'bytes') hash.update(piece.bytes)
+  for await (const chunk of await client.openArchive(archiveRequest(url))) {
+    if (chunk.kind === 'bytes') hash.update(chunk.bytes)
     if (pauses++ < 4) await new Promise((resolve) => setTimeout(resolve, 300))
   }
   expect(hash.digest('hex')).toBe(createHash('sha256').update(archive).digest('hex'))
 })
 
-test('an archive over its limit is refused by its declared length', async () => {
+test('an archive whose Content-Length exceeds the size limit is rejected', async () => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-length': archive.length }).end(archive),
   )
@@ -252,7 +257,7 @@ test('an archive over its limit is refused by its declared length', async () => 
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test.each(['identity', 'gzip'])('an archive over its limit is stopped while it arrives (%s)', async (encoding) => {
+test.each(['identity', 'gzip'])('a download is stopped as soon as it exceeds the size limit (%s)', async (encoding) => {
   const body = encoding === 'gzip' ? gzipSync(Buffer.alloc(50_000_000)) : archive
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-encoding': encoding }).write(body)
@@ -264,7 +269,7 @@ test.each(['identity', 'gzip'])('an archive over its limit is stopped while it a
 })
 
 test.each([401, 403, 404, 410, 206, 304])(
-  'status %i fails at once, with the explanation of the upstream',
+  "an archive request that gets %i fails without a retry, with the upstream's explanation",
   async (status) => {
     await using server = await startServer((_request, response) =>
       response.writeHead(status, { 'content-type': 'text/plain' }).end('go away'),
@@ -277,7 +282,7 @@ test.each([401, 403, 404, 410, 206, 304])(
   },
 )
 
-test('a 503 before the archive is retried from the original URL', async () => {
+test("a 503 after a redirect is retried from the archive's original URL", async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/provider.zip')
       response.writeHead(302, { location: `/signed?${server.requests.length}` }).end()
@@ -295,17 +300,17 @@ test('a 503 before the archive is retried from the original URL', async () => {
   ])
 })
 
-test('leaving the loop early closes the connection', async () => {
+test('breaking out of an archive stream closes the connection', async () => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': 100_000_000 })
     response.write(Buffer.alloc(500_000))
   })
   await using client = await startClient(server)
-  for await (const _piece of await client.openArchive(archiveRequest(url))) break
+  for await (const _chunk of await client.openArchive(archiveRequest(url))) break
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test('the signal ends an archive that is being received, even if nobody reads it', async () => {
+test('the abort signal ends a download even if no one is reading it', async () => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': 100_000_000 })
     response.write(Buffer.alloc(500_000))
@@ -319,7 +324,7 @@ test('the signal ends an archive that is being received, even if nobody reads it
   expect(await failureOf(readArchive(stream))).toBe(stopping)
 })
 
-test('closing the client ends running archives', async () => {
+test('closing the origin client ends running downloads', async () => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': 100_000_000 })
     response.write(Buffer.alloc(500_000))
@@ -332,7 +337,7 @@ test('closing the client ends running archives', async () => {
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test('memory does not grow with the archive', async () => {
+test('memory use does not grow with the size of a download', async () => {
   const chunk = randomBytes(1_000_000)
   await using server = await startServer((_request, response) => {
     let sent = 0
@@ -350,8 +355,8 @@ test('memory does not grow with the archive', async () => {
   let bytes = 0
   let most = 0
   const before = process.memoryUsage().rss
-  for await (const piece of await client.openArchive(archiveRequest(url))) {
-    if (piece.kind === 'bytes') bytes += piece.bytes.length
+  for await (const chunk of await client.openArchive(archiveRequest(url))) {
+    if (chunk.kind === 'bytes') bytes += chunk.bytes.length
     most = Math.max(most, process.memoryUsage.rss())
   }
   expect(bytes).toBe(300_000_000)

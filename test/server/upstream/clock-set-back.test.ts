@@ -8,7 +8,7 @@ import { documentRequest, failureOf, origin, startClient, startServer } from './
 const WELL_KNOWN = 'https://registry.acme.example/.well-known/terraform.json'
 const url = `https://${origin}/doc`
 
-test('a clock that is set back does not turn the seconds of a 429 into hours', async () => {
+test('setting the clock back does not prolong a rate limit pause', async () => {
   let nowMs = 100_000_000
   await using server = await startServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '30' }).end()
@@ -27,12 +27,12 @@ test('a clock that is set back does not keep an old discovery document in use', 
   const hostname = parseHostname('registry.acme.example')
   const options = { hostname, client, memory, overrides: {}, freshForMs: 1_000, graceMs: 1_000, log: silentLog() }
   const discovery = new Discovery({ ...options, now: () => nowMs })
-  const ask = () => discovery.serviceBase('providers.v1', { signal: AbortSignal.timeout(20_000), hops: [] })
-  expect((await ask()).url.pathname).toBe('/old/')
+  const discover = () => discovery.serviceBase('providers.v1', { signal: AbortSignal.timeout(20_000), hops: [] })
+  expect((await discover()).url.pathname).toBe('/old/')
   nowMs += 2_000
   client.on(WELL_KNOWN, { status: 403, body: '' })
-  expect((await ask()).url.pathname).toBe('/old/')
+  expect((await discover()).url.pathname).toBe('/old/')
   nowMs -= 3_600_000
   client.on(WELL_KNOWN, { body: { 'providers.v1': '/new/' } })
-  expect((await ask()).url.pathname).toBe('/new/')
+  expect((await discover()).url.pathname).toBe('/new/')
 })

@@ -4,7 +4,7 @@ import { archiveRequest, documentRequest, failureOf, origin, startClient, startS
 
 const cdn = 'localhost'
 
-test('the token of the origin goes to its own host only, not along a redirect', async () => {
+test("the origin's token is sent only to its own host, not to the target of a redirect", async () => {
   await using away = await startServer((_request, response) => response.end('{}'))
   await using server = await startServer((_request, response) =>
     response.writeHead(302, { location: `https://${cdn}:${away.port}/file` }).end(),
@@ -17,7 +17,7 @@ test('the token of the origin goes to its own host only, not along a redirect', 
   expect(away.requests.map((request) => request.headers.authorization)).toEqual([undefined, undefined])
 })
 
-test('the same name on another port is another host', async () => {
+test("a host's credentials are not sent to another port of that host", async () => {
   await using other = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(undefined, {
     token: () => 'origin-token',
@@ -47,7 +47,7 @@ test('a trusted service host gets the token of the origin until the first redire
   expect(away.requests[0]?.headers.authorization).toBeUndefined()
 })
 
-test('credentials of hosts go to exactly that host, on redirects too', async () => {
+test('per-host credentials are sent to exactly that host, even after a redirect', async () => {
   await using away = await startServer((_request, response) => response.end('{}'))
   await using server = await startServer((_request, response) =>
     response.writeHead(307, { location: `https://${cdn}:${away.port}/` }).end(),
@@ -78,7 +78,7 @@ test('no credential is sent after a redirect from https to http', async () => {
   expect(plain.requests[1]?.headers.authorization).toBe('Bearer plain-token')
 })
 
-test('errors show neither the token nor the query of a signed URL, at any depth', async () => {
+test('errors and their causes reveal neither the token nor the query of a signed URL', async () => {
   await using server = await startServer((request) => request.socket.destroy())
   await using client = await startClient(server, { token: () => 'origin-token' })
   const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/x?signature=secret-query`)))

@@ -8,7 +8,7 @@ import { documentRequest, failureOf, origin, startClient, startServer } from './
 const url = `https://${origin}/doc`
 const text = JSON.stringify({ text: 'x'.repeat(5_000) })
 
-test.each([false, true])('headers of 100 kB are read; through a proxy: %s', async (isProxied) => {
+test.each([false, true])('response headers of 100 kB are accepted (through a proxy: %s)', async (isProxied) => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-security-policy': 'x'.repeat(100_000) }).end('{}'),
   )
@@ -26,13 +26,13 @@ test.each([
   ['zstd', zstdCompressSync(text)],
   ['br, gzip', gzipSync(brotliCompressSync(text))],
   ['identity', Buffer.from(text)],
-])('a document encoded as %s is decoded', async (encoding, body) => {
+])('a metadata response with Content-Encoding %s is decoded', async (encoding, body) => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-encoding': encoding }).end(body),
   )
   await using client = await startClient(server)
-  const answer = await client.fetchDocument(documentRequest(url))
-  expect(answer.body.toString()).toBe(text)
+  const response = await client.fetchDocument(documentRequest(url))
+  expect(response.body.toString()).toBe(text)
   expect(server.requests[0]?.headers['accept-encoding']).toBe('gzip')
   expect(client.observed.received).toBe(body.length)
 })
@@ -41,7 +41,7 @@ test.each([
   ['gzip', Buffer.from(text)],
   ['br', Buffer.from(text)],
   ['gzip, gzip, gzip, gzip, gzip', Buffer.from(text)],
-])('a broken or endless encoding (%s) is an error, and is not asked for again', async (encoding, body) => {
+])('a broken or too deeply nested Content-Encoding (%s) fails without a retry', async (encoding, body) => {
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-encoding': encoding }).end(body),
   )
@@ -50,7 +50,7 @@ test.each([
   expect(server.requests.length).toBe(1)
 })
 
-test('a bomb is stopped at the limit of decoded bytes', async () => {
+test('a gzip bomb is stopped at the limit on decoded bytes', async () => {
   const bomb = gzipSync(Buffer.alloc(100_000_000))
   await using server = await startServer((_request, response) =>
     response.writeHead(200, { 'content-encoding': 'gzip' }).end(bomb),
@@ -62,7 +62,7 @@ test('a bomb is stopped at the limit of decoded bytes', async () => {
   expect(process.memoryUsage().rss - before).toBeLessThan(60_000_000)
 })
 
-test.each([true, false])('an endless document is stopped at the limit (length declared: %s)', async (declared) => {
+test.each([true, false])('an endless response is stopped at the size limit (length declared: %s)', async (declared) => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, declared ? { 'content-length': '100000000' } : {})
     const timer = setInterval(() => response.write(Buffer.alloc(10_000)), 1)
@@ -74,21 +74,24 @@ test.each([true, false])('an endless document is stopped at the limit (length de
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test.each([400, 401, 403, 404, 410])('status %i is an answer with its body', async (status) => {
-  await using server = await startServer((_request, response) => response.writeHead(status).end('{"errors":["no"]}'))
-  await using client = await startClient(server)
-  const answer = await client.fetchDocument(documentRequest(url))
-  expect([answer.status, answer.body.toString(), answer.mediaType]).toEqual([status, '{"errors":["no"]}', ''])
-})
+test.each([400, 401, 403, 404, 410])(
+  'a response with status %i is returned with its body instead of thrown',
+  async (status) => {
+    await using server = await startServer((_request, response) => response.writeHead(status).end('{"errors":["no"]}'))
+    await using client = await startClient(server)
+    const response = await client.fetchDocument(documentRequest(url))
+    expect([response.status, response.body.toString(), response.mediaType]).toEqual([status, '{"errors":["no"]}', ''])
+  },
+)
 
-test('the body of an error status is cut, not an error', async () => {
+test('the oversized body of an error response is truncated to 64 KiB', async () => {
   await using server = await startServer((_request, response) => response.writeHead(404).end('x'.repeat(300_000)))
   await using client = await startClient(server)
-  const answer = await client.fetchDocument(documentRequest(url))
-  expect([answer.status, answer.body.length]).toEqual([404, 65_536])
+  const response = await client.fetchDocument(documentRequest(url))
+  expect([response.status, response.body.length]).toEqual([404, 65_536])
 })
 
-test.each([408, 500, 502, 503, 504])('a temporary %i is retried', async (status) => {
+test.each([408, 500, 502, 503, 504])('a transient %i response is retried', async (status) => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(status).end('wait')
     else response.end('{}')
@@ -99,7 +102,7 @@ test.each([408, 500, 502, 503, 504])('a temporary %i is retried', async (status)
   expect(client.observed.answered.map(({ status }) => status)).toEqual([status, 200])
 })
 
-test('a lasting 503 is an error with the status and cleaned explanation of the upstream, after all retries', async () => {
+test("a persistent 503 fails after all retries, with the upstream's status and sanitized message", async () => {
   await using server = await startServer((_request, response) =>
     response
       .writeHead(503, { 'content-type': 'application/json' })
@@ -116,14 +119,14 @@ test('a lasting 503 is an error with the status and cleaned explanation of the u
   expect(server.requests.length).toBe(3)
 })
 
-test('501 is not retried', async () => {
+test('a 501 response is not retried', async () => {
   await using server = await startServer((_request, response) => response.writeHead(501).end())
   await using client = await startClient(server)
   expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
   expect(server.requests.length).toBe(1)
 })
 
-test('a torn document and a broken connection are retried', async () => {
+test('a truncated response and a broken connection are retried', async () => {
   await using server = await startServer((request, response) => {
     if (server.requests.length === 1) return request.socket.destroy()
     if (server.requests.length > 2) return response.end('{}')
@@ -135,7 +138,7 @@ test('a torn document and a broken connection are retried', async () => {
   expect(client.observed.retried).toEqual(['connection', 'torn'])
 })
 
-test('a torn compressed document without length is retried', async () => {
+test('a truncated gzip response without Content-Length is retried', async () => {
   await using server = await startServer((_request, response) => {
     const whole = server.requests.length > 1
     response.shouldKeepAlive = false
@@ -148,7 +151,7 @@ test('a torn compressed document without length is retried', async () => {
   expect((await client.fetchDocument(documentRequest(url))).body.toString()).toBe(text)
 })
 
-test('a slow document is asked for once, and waited for', async () => {
+test('a response that takes four seconds is awaited without a second request', async () => {
   await using server = await startServer((_request, response) => {
     setTimeout(() => response.end('{}'), 4_200)
   })
@@ -157,7 +160,7 @@ test('a slow document is asked for once, and waited for', async () => {
   expect(server.requests.length).toBe(1)
 })
 
-test('a request that is never answered is sent again after the idle timeout', async () => {
+test('a request that gets no response is retried after the idle timeout', async () => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length > 1) response.end('{}')
   })
@@ -166,7 +169,7 @@ test('a request that is never answered is sent again after the idle timeout', as
   expect(client.observed.retried).toEqual(['timeout'])
 })
 
-test('a document that stalls is retried', async () => {
+test('a response whose body stalls is retried', async () => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length > 1) response.end('{}')
     else response.writeHead(200, { 'content-length': '100' }).write('{')
@@ -176,7 +179,7 @@ test('a document that stalls is retried', async () => {
   expect(client.observed.retried).toEqual(['timeout'])
 })
 
-test('the deadline of the caller ends everything with UPSTREAM_TIMEOUT', async () => {
+test("the caller's deadline ends the request with UPSTREAM_TIMEOUT, and closes the connection", async () => {
   await using server = await startServer(() => undefined)
   await using client = await startClient(server)
   const error = await failureOf(client.fetchDocument(documentRequest(url, { ms: 300 })))
@@ -184,7 +187,7 @@ test('the deadline of the caller ends everything with UPSTREAM_TIMEOUT', async (
   await expect.poll(() => server.sockets.size).toBe(0)
 })
 
-test('the deadline also ends a back-off', async () => {
+test("the caller's deadline also interrupts the wait between retries", async () => {
   await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '6' }).end())
   await using client = await startClient(server)
   const deadline = new AbortController()
@@ -195,7 +198,7 @@ test('the deadline also ends a back-off', async () => {
   expect(error).toMatchObject({ code: 'UPSTREAM_TIMEOUT', message: expect.stringContaining('503') })
 })
 
-test('a shutdown is reported as such', async () => {
+test('a request that a shutdown aborts fails with SHUTTING_DOWN', async () => {
   await using server = await startServer(() => undefined)
   await using client = await startClient(server)
   const stop = new AbortController()
@@ -206,7 +209,7 @@ test('a shutdown is reported as such', async () => {
   expect(await failure).toBe(stopping)
 })
 
-test('closing ends running requests, and none starts afterwards', async () => {
+test('closing the origin client ends running requests, and rejects new requests', async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/doc') response.writeHead(200).write('{')
   })
@@ -220,7 +223,7 @@ test('closing ends running requests, and none starts afterwards', async () => {
   expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('SHUTTING_DOWN')
 })
 
-test('a host that refuses connections is unreachable, after all retries', async () => {
+test('a refused connection fails with UPSTREAM_UNREACHABLE after all retries', async () => {
   await using server = await startServer(() => undefined)
   await using client = await startClient({ ...server, port: await freePort() })
   const error = await failureOf(client.fetchDocument(documentRequest(url)))
@@ -229,12 +232,12 @@ test('a host that refuses connections is unreachable, after all retries', async 
   expect(client.observed.retried).toEqual(['connection', 'connection'])
 })
 
-test('an invalid URL is a MirrorError', async () => {
+test('an invalid URL fails with UPSTREAM_INVALID', async () => {
   await using client = await startClient(undefined)
   expect((await failureOf(client.fetchDocument(documentRequest('providers/x')))).code).toBe('UPSTREAM_INVALID')
 })
 
-test('the concurrency limits the connections to a host', async () => {
+test('the concurrency setting limits the connections to a host', async () => {
   let most = 0
   await using server = await startServer((_request, response) => {
     most = Math.max(most, server.sockets.size)
@@ -245,7 +248,7 @@ test('the concurrency limits the connections to a host', async () => {
   expect(most).toBe(3)
 })
 
-test('a document may exceed what is kept in memory only if its outline is enough', async () => {
+test('a JSON response over 8 MB is accepted only if it is pruned to its top levels', async () => {
   const body = JSON.stringify({ version: '1.0.0', root: { readme: 'x'.repeat(9_000_000) } })
   await using server = await startServer((_request, response) => response.end(body))
   await using client = await startClient(server)
@@ -256,7 +259,7 @@ test('a document may exceed what is kept in memory only if its outline is enough
   expect(await failureOf(client.fetchDocument(request))).toMatchObject({ fields: { maxBytes: 8_000_000 } })
 })
 
-test('large documents give their memory back, whether they are read or rejected', async () => {
+test('large responses release their memory reservation, whether they are read or rejected', async () => {
   const body = gzipSync(Buffer.alloc(8_000_001))
   await using server = await startServer((request, response) =>
     response

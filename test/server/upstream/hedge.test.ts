@@ -8,14 +8,14 @@ function hang(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
 }
 
-test('an attempt that hangs is repeated beside it, and aborted when the second one succeeds', async () => {
+test('a hanging request is hedged with a second attempt, and aborted when that attempt succeeds', async () => {
   const signals: AbortSignal[] = []
   const attempt = (signal: AbortSignal) => (signals.push(signal) === 1 ? hang(signal) : Promise.resolve('answer'))
   expect(await hedge(attempt, { afterMs: 5, signal: never })).toBe('answer')
   expect(signals.map(({ aborted }) => aborted)).toEqual([true, true])
 })
 
-test('an attempt that ends in time is not repeated, whether it succeeds or fails', async () => {
+test('a request that ends in time is not hedged, whether it succeeds or fails', async () => {
   let attempts = 0
   const options = { afterMs: 60_000, signal: never }
   expect(await hedge(async () => ++attempts, options)).toBe(1)
@@ -23,7 +23,7 @@ test('an attempt that ends in time is not repeated, whether it succeeds or fails
   await expect(failing).rejects.toThrow('failure 2')
 })
 
-test('a slow first attempt still counts if the second one fails', async () => {
+test('a slow first attempt is still used if the hedged attempt fails', async () => {
   const gate = Promise.withResolvers<string>()
   let attempts = 0
   const attempt = async (): Promise<string> => {
@@ -35,9 +35,9 @@ test('a slow first attempt still counts if the second one fails', async () => {
   expect(await hedge(attempt, { afterMs: 5, signal: never })).toBe('late answer')
 })
 
-test('the signal ends all attempts', async () => {
-  const leaving = new AbortController()
-  const waiting = hedge(hang, { afterMs: 60_000, signal: leaving.signal })
-  leaving.abort(new Error('gone'))
+test('the abort signal ends a hedged request', async () => {
+  const cancel = new AbortController()
+  const waiting = hedge(hang, { afterMs: 60_000, signal: cancel.signal })
+  cancel.abort(new Error('gone'))
   await expect(waiting).rejects.toThrow('gone')
 })

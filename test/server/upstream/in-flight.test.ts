@@ -13,28 +13,28 @@ import {
 const url = `https://${origin}/doc`
 const whole = Buffer.alloc(300_000, 'x')
 
-/** Each way in which an answer can end. */
-const answers: [string, Handler][] = [
-  ['a document', (_request, response) => response.end('{}')],
-  ['an empty answer', (_request, response) => response.writeHead(204).end()],
-  ['a refusal', (_request, response) => response.writeHead(404).end('no')],
+/** Each way in which a response can end. */
+const responses: [string, Handler][] = [
+  ['a 200 response', (_request, response) => response.end('{}')],
+  ['an empty response', (_request, response) => response.writeHead(204).end()],
+  ['a 404', (_request, response) => response.writeHead(404).end('no')],
   ['an outage', (_request, response) => response.writeHead(503).end('down')],
-  // An archive would wait for the end of a shorter one.
-  ['a limit', (_request, response) => response.writeHead(429, { 'retry-after': '300' }).end('later')],
-  ['a large body that nobody wants', (_request, response) => response.writeHead(500).end(whole)],
-  ['a redirect in a circle', (_request, response) => response.writeHead(302, { location: url }).end('there')],
+  // A download would wait out a shorter rate limit.
+  ['a rate limit', (_request, response) => response.writeHead(429, { 'retry-after': '300' }).end('later')],
+  ['a large, discarded error body', (_request, response) => response.writeHead(500).end(whole)],
+  ['a redirect loop', (_request, response) => response.writeHead(302, { location: url }).end('there')],
   [
-    'a torn body',
+    'a truncated body',
     (_request, response) => response.writeHead(200, { 'content-length': 9 }).write('{', () => response.destroy()),
   ],
   ['a connection that breaks', (request) => request.socket.destroy()],
   [
-    'a coding that is broken',
+    'a broken content encoding',
     (_request, response) => response.writeHead(200, { 'content-encoding': 'gzip' }).end('no'),
   ],
 ]
 
-test.each(answers)('no request is in flight after %s', async (_, handler) => {
+test.each(responses)('the count of in-flight upstream requests returns to zero after %s', async (_, handler) => {
   await using server = await startServer(handler)
   await using client = await startClient(server, { retries: 1 })
   await client.fetchDocument(documentRequest(url)).catch(() => undefined)
@@ -44,7 +44,7 @@ test.each(answers)('no request is in flight after %s', async (_, handler) => {
   await expect.poll(() => client.observed.inFlight).toBe(0)
 })
 
-test('a request is in flight until its body is read, discarded or aborted', async () => {
+test('an upstream request counts as in flight until its body is abandoned, rejected or timed out', async () => {
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': whole.length * 2 }).write(whole)
   })

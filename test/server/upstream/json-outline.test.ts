@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { JsonOutline } from '../../../src/server/upstream/json-outline.ts'
 
-function outlineOf(text: string, maxDepth: number, chunkBytes: number): unknown {
+function pruneInChunks(text: string, maxDepth: number, chunkBytes: number): unknown {
   const [outline, bytes, kept] = [new JsonOutline(maxDepth), Buffer.from(text), [] as Buffer[]]
   for (let at = 0; at < bytes.length; at += chunkBytes) kept.push(outline.filter(bytes.subarray(at, at + chunkBytes)))
   return JSON.parse(Buffer.concat(kept).toString())
@@ -15,14 +15,17 @@ function prune(value: unknown, depth: number): unknown {
   return Array.isArray(value) ? entries.map(([, inner]) => inner) : Object.fromEntries(entries)
 }
 
-test('an outline has exactly the top levels of any JSON, however it arrives', () => {
+test('pruning keeps exactly the top levels of any JSON, for any chunk size', () => {
   const property = fc.property(fc.json(), fc.nat(3), fc.integer({ min: 1, max: 20 }), (text, depth, chunkBytes) => {
-    expect(outlineOf(text, depth, chunkBytes)).toEqual(prune(JSON.parse(text), depth))
+    expect(pruneInChunks(text, depth, chunkBytes)).toEqual(prune(JSON.parse(text), depth))
   })
   fc.assert(property, { seed: 29, numRuns: 500 })
 })
 
-test.each(['x', '"', '\\', '\u0001', ']'])('a long string of %j is cut between its escapes', (character) => {
-  const text = JSON.stringify([character.repeat(10_000), 'next'])
-  expect(outlineOf(text, 1, 7)).toEqual([character.repeat(4_096), 'next'])
-})
+test.each(['x', '"', '\\', '\u0001', ']'])(
+  'a long JSON string of %j is truncated without splitting an escape sequence',
+  (character) => {
+    const text = JSON.stringify([character.repeat(10_000), 'next'])
+    expect(pruneInChunks(text, 1, 7)).toEqual([character.repeat(4_096), 'next'])
+  },
+)

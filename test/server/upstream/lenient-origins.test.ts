@@ -17,15 +17,13 @@ import {
   testAuthority,
 } from './origin-fixture.ts'
 
-/*
- * What Go's HTTP client accepts from servers, the mirror accepts too.
- */
+/** The mirror accepts the same responses as Go's HTTP client. */
 
 const url = `https://${origin}/doc`
 const OK = 'HTTP/1.1 200 OK\r\n'
 const CHUNKS = 'Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n'
 
-describe('a response', () => {
+describe('nonstandard HTTP responses', () => {
   test.each([
     ['both a length and chunks', `${OK}Content-Length: 99\r\n${CHUNKS}`, 2],
     ['the same length twice', `${OK}Content-Length: 2\r\ncontent-length:2\r\n\r\n{}`, 1],
@@ -34,7 +32,7 @@ describe('a response', () => {
     ['a space in a header name', `${OK}Content-Length : 99\r\nX Y: z\r\n${CHUNKS}`, 1],
     ['an interim response', `HTTP/1.1 103 Early Hints\r\n\r\n${OK}Content-Length: 2\r\n${CHUNKS}`, 2],
     ['an unknown content encoding', `${OK}Content-Encoding: aws-chunked\r\n${CHUNKS}`, 1],
-  ])('with %s is read', async (_, response, connections) => {
+  ])('a response with %s is accepted', async (_, response, connections) => {
     let opened = 0
     await using server = createTlsServer(await (await testAuthority()).issue([origin]), (socket) => {
       opened++
@@ -48,7 +46,7 @@ describe('a response', () => {
   })
 
   test.each([`${OK}Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}`, 'SSH-2.0-OpenSSH\r\n'])(
-    'that is ambiguous or not HTTP stays an error: %j',
+    'a response that is ambiguous or not HTTP is still an error: %j',
     async (response) => {
       await using server = await startServer(({ socket }) => socket.write(response))
       await using client = await startClient(server, { retries: 0 })
@@ -56,7 +54,7 @@ describe('a response', () => {
     },
   )
 
-  test('keeps its body, even one that looks like a head, wherever the packets end', () => {
+  test('header repair leaves the body intact, even if it looks like headers, for any packet boundaries', () => {
     const response = `${OK}X-A: é\r\nContent-Length: 20\r\n\r\nHTTP/1.1 200\n a\n\nÿ\r\n`
     const cuts = fc.uniqueArray(fc.nat(response.length)).map((all) => [0, ...all.sort((a, b) => a - b)])
     fc.assert(
@@ -64,28 +62,28 @@ describe('a response', () => {
         const socket = new Duplex({ read() {}, write() {} }) as Socket
         const target = { hostname: origin, protocol: 'https:', port: '443' }
         withLenientResponses((_, callback) => callback(null, socket))(target, () => socket.write('GET'))
-        const pieces = starts.map((start, index) => {
+        const chunks = starts.map((start, index) => {
           socket.push(Buffer.from(response.slice(start, starts[index + 1]), 'latin1'))
           return socket.read()?.toString('latin1') ?? ''
         })
-        expect(pieces.join('')).toBe(response)
+        expect(chunks.join('')).toBe(response)
       }),
       { seed: 1 },
     )
   })
 })
 
-describe('the token of the origin', () => {
+describe('authorization of archive downloads', () => {
   const XML = { 'content-type': 'application/xml' }
   test.each([
-    ['is left out of a presigned URL', '?X-Amz-Signature=0', false, 400, XML, [false]],
-    ['is left out of an Azure SAS URL', '?sv=1&sig=0', false, 403, XML, [false]],
-    ['is added if a server wants it beside a signature', '?signature=0', true, 401, {}, [false, true]],
+    ['is not sent to a presigned URL', '?X-Amz-Signature=0', false, 400, XML, [false]],
+    ['is not sent to an Azure SAS URL', '?sv=1&sig=0', false, 403, XML, [false]],
+    ['is added if a server requires it for a signed URL', '?signature=0', true, 401, {}, [false, true]],
     ['is dropped if an object store rejects it', '', false, 401, XML, [true, false]],
-    ['is sent for other archives', '?a=1', true, 401, {}, [true]],
-  ])('%s', async (_, query, wantsToken, status, headers, sent) => {
+    ['is sent to an unsigned archive URL', '?a=1', true, 401, {}, [true]],
+  ])("the origin's token %s", async (_, query, requiresToken, status, headers, sent) => {
     await using server = await startServer((request, response) => {
-      if ('authorization' in request.headers === wantsToken) response.end('archive')
+      if ('authorization' in request.headers === requiresToken) response.end('archive')
       else response.writeHead(status, headers).end()
     })
     await using client = await startClient(server, { token: () => 'secret' })
@@ -98,10 +96,10 @@ describe('the token of the origin', () => {
 })
 
 describe('TLS', () => {
-  test('a certificate that is not a root is a trust anchor, but only for itself', async () => {
-    const authority = await createTestAuthority()
-    const [issued, sibling] = [await authority.issue([origin]), await authority.issue([origin])]
-    const pinned = { ...authority, issue: async () => issued }
+  test('a trusted leaf certificate is accepted, but other certificates from its CA are not', async () => {
+    const ca = await createTestAuthority()
+    const [issued, sibling] = [await ca.issue([origin]), await ca.issue([origin])]
+    const pinned = { ...ca, issue: async () => issued }
     await using server = await startServer((_, response) => response.end('{}'), { authority: pinned })
     await using client = await startClient(server, { ca: [issued.cert] })
     expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
@@ -109,7 +107,7 @@ describe('TLS', () => {
     expect((await failureOf(stranger.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
   })
 
-  test('a server without secure renegotiation gets past its hello only with the setting that the error names', async () => {
+  test('a server without secure renegotiation requires allowLegacyTls, which the error names', async () => {
     // A TLS 1.2 ServerHello without extensions, followed by the alert "access denied".
     const hello = Buffer.from(`160303002a020000260303${'11'.repeat(32)}00c02f0015030300020231`, 'hex')
     await using server = createServer((socket) =>

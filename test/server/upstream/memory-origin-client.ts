@@ -8,7 +8,7 @@ import type {
 } from '../../../src/server/upstream/http-client.ts'
 import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
 
-/** What a URL answers: a body (objects as JSON), or where it redirects to. */
+/** What a URL returns: a body (objects as JSON), or a redirect. */
 export type Reply =
   | {
       readonly status?: number
@@ -21,8 +21,8 @@ export type Reply =
 type Route = Reply | ((request: DocumentRequest) => Reply | Promise<Reply>)
 
 /**
- * An `OriginClient` that answers from a map of URLs. It keeps the contract of the interface: it counts redirects,
- * throws outages, applies limits, and ends an aborted request with `UPSTREAM_TIMEOUT`. Unknown URLs are 404.
+ * An `OriginClient` that responds from a map of URLs. Like the real client, it counts redirects, throws for outages,
+ * applies limits, and ends an aborted request with `UPSTREAM_TIMEOUT`. Unknown URLs return 404.
  */
 export class MemoryOriginClient implements OriginClient {
   /** Every request, in order. */
@@ -37,7 +37,7 @@ export class MemoryOriginClient implements OriginClient {
     return this
   }
 
-  /** How often the URL was asked for. */
+  /** How often the URL was requested. */
   count(url: string): number {
     return this.requests.filter((request) => String(request.url) === url).length
   }
@@ -51,14 +51,14 @@ export class MemoryOriginClient implements OriginClient {
     if (request.signal.aborted) onAbort()
     request.signal.addEventListener('abort', onAbort, { once: true })
     try {
-      return await Promise.race([aborted.promise, this.#answer(request)])
+      return await Promise.race([aborted.promise, this.#respond(request)])
     } finally {
       request.signal.removeEventListener('abort', onAbort)
       this.inFlight--
     }
   }
 
-  async #answer(request: DocumentRequest): Promise<DocumentResponse> {
+  async #respond(request: DocumentRequest): Promise<DocumentResponse> {
     let url = new URL(request.url)
     for (let redirects = 0; redirects <= (request.maxRedirects ?? 5); redirects++) {
       const route = this.#routes.get(url.href) ?? { status: 404, mediaType: 'text/plain', body: 'not found' }
@@ -82,7 +82,6 @@ export class MemoryOriginClient implements OriginClient {
   async close(): Promise<void> {}
 }
 
-/** Never answers. */
 export function hang(): Promise<never> {
   return new Promise(() => {})
 }

@@ -7,20 +7,20 @@ const here: LookupAddress[] = [{ address: '127.0.0.1', family: 4 }]
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-/** A resolver whose answers the test gives. */
+/** A resolver whose results the test supplies. */
 function setUp() {
   const asked: string[] = []
   const answers: PromiseWithResolvers<LookupAddress[]>[] = []
   const find = shareLookups((hostname) => {
     asked.push(hostname)
-    const answer = Promise.withResolvers<LookupAddress[]>()
-    answers.push(answer)
-    return answer.promise
+    const result = Promise.withResolvers<LookupAddress[]>()
+    answers.push(result)
+    return result.promise
   })
   return { find, asked, answers }
 }
 
-test('all who wait for a name share one look-up, and other names have their own', async () => {
+test('concurrent DNS lookups of one name share a query, and do not block other names', async () => {
   const { find, asked, answers } = setUp()
   const waiting = Promise.all(Array.from({ length: 50 }, () => find('slow.example')))
   const other = find('other.example')
@@ -34,13 +34,13 @@ test('all who wait for a name share one look-up, and other names have their own'
 test.each([
   [4_000, 4_000],
   [60_000, 10_000],
-])('a name that fails after %i ms is looked up again after %i ms', async (tookMs, rememberedMs) => {
+])('a DNS failure that took %i ms is cached for %i ms', async (tookMs, cachedMs) => {
   const { find, asked, answers } = setUp()
   const first = find('nowhere.example')
   await vi.advanceTimersByTimeAsync(tookMs)
   answers[0]?.reject(new Error('no answer'))
   await expect(first).rejects.toThrow('no answer')
-  await vi.advanceTimersByTimeAsync(rememberedMs - 1)
+  await vi.advanceTimersByTimeAsync(cachedMs - 1)
   await expect(find('nowhere.example')).rejects.toThrow('no answer')
   expect(asked).toHaveLength(1)
   await vi.advanceTimersByTimeAsync(1)
@@ -49,7 +49,7 @@ test.each([
   expect(await again).toEqual(here)
 })
 
-test('a name that was found is looked up anew, because it may move', async () => {
+test('a successful DNS lookup is not cached, because the address may change', async () => {
   const { find, asked, answers } = setUp()
   for (const at of [0, 1]) {
     const found = find('moving.example')

@@ -11,13 +11,13 @@ function parse(text: string) {
   })
 }
 
-describe('the JSON of a registry', () => {
+describe("parsing a registry's JSON response", () => {
   it.each([
     ['lists', '['.repeat(101) + ']'.repeat(101)],
     ['objects', '{"a":'.repeat(101) + 1 + '}'.repeat(101)],
-    ['both, behind much else', `{"ok": [1, {}, []], "x": ${'[{"y":'.repeat(60_000)}0${'}]'.repeat(60_000)}}`],
+    ['both, after other values', `{"ok": [1, {}, []], "x": ${'[{"y":'.repeat(60_000)}0${'}]'.repeat(60_000)}}`],
     ['never closed', '['.repeat(1_000_000)],
-  ])('that nests deeper than anything could write again (%s) is no answer', (_, text) => {
+  ])('rejects JSON that nests deeper than 100 levels (%s)', (_, text) => {
     expect(thrownBy(() => parse(text))).toMatchObject({
       code: 'UPSTREAM_INVALID',
       message: expect.stringContaining('JSON that nests deeper than 100 levels (application/json)'),
@@ -27,20 +27,20 @@ describe('the JSON of a registry', () => {
 
   it.each([
     ['a hundred levels', '['.repeat(100) + ']'.repeat(100)],
-    ['many beside each other', `[${'[{}],'.repeat(1_000)}0]`],
+    ['many sibling values', `[${'[{}],'.repeat(1_000)}0]`],
     ['brackets in a string', JSON.stringify({ warnings: ['['.repeat(1_000), '{'.repeat(1_000)] })],
     ['brackets in a key', JSON.stringify({ [`${'['.repeat(1_000)}`]: 1 })],
     ['brackets behind a quote in a string', JSON.stringify([`"${'['.repeat(1_000)}`, `\\"${'{'.repeat(1_000)}`])],
     ['a string that ends in a backslash, and a list', JSON.stringify(['\\', ['\\\\'], '[[['])],
-  ])('is read as it is: %s', (_, text) => {
+  ])('accepts JSON within the nesting limit: %s', (_, text) => {
     expect(parse(text)).toEqual(JSON.parse(text))
   })
 
-  it('with millions of tiny values is rejected before it takes their memory', () => {
+  it('rejects JSON with more than a million values', () => {
     expect(() => parse(`[${'{},'.repeat(1_000_000)}0]`)).toThrow('JSON with more than 1000000 values')
   })
 
-  it('closing brackets in strings do not hide the depth', () => {
+  it('detects excessive nesting despite closing brackets inside strings', () => {
     expect(thrownBy(() => parse('["]",'.repeat(101) + 0 + ']'.repeat(101)))).toMatchObject({
       message: expect.stringContaining('deeper than 100'),
     })
@@ -53,7 +53,7 @@ describe('the JSON of a registry', () => {
     ['brackets in a string', JSON.stringify(['['.repeat(1_000_000)])],
     ['brackets in a string without an end', `"${'['.repeat(1_000_000)}`],
     ['many strings of brackets', JSON.stringify(Array.from({ length: 200_000 }, () => '[['))],
-  ])('is looked through in linear time, a megabyte of %s too', (_, text) => {
+  ])('scans a megabyte of JSON with %s in under a second', (_, text) => {
     expect(cpuMs(() => outcome(() => parse(text)))).toBeLessThan(1_000)
   })
 })

@@ -22,11 +22,11 @@ export interface TestServer extends AsyncDisposable {
 export const names = ['registry.test.example', 'cdn.test.example', 'other.test.example', 'localhost', '127.0.0.1']
 export const origin = 'registry.test.example'
 
-let authority: Promise<TestAuthority> | undefined
-/** One authority for all tests of a file. */
+let sharedCa: Promise<TestAuthority> | undefined
+/** One CA for all tests of a file. */
 export function testAuthority(): Promise<TestAuthority> {
-  authority ??= createTestAuthority()
-  return authority
+  sharedCa ??= createTestAuthority()
+  return sharedCa
 }
 
 export async function startServer(
@@ -63,7 +63,7 @@ export async function startServer(
 
 export interface Observed {
   answered: { host: string; status: number | 'error' }[]
-  /** Requests whose answers are not complete. */
+  /** Requests whose responses are not complete. */
   inFlight: number
   received: number
   retried: string[]
@@ -140,9 +140,9 @@ export async function failureOf(promise: Promise<unknown>): Promise<MirrorError>
 export async function readArchive(stream: ArchiveStream): Promise<{ bytes: Buffer; restarts: number }> {
   let chunks: Buffer[] = []
   let restarts = 0
-  for await (const piece of stream) {
-    if (piece.kind === 'bytes') {
-      chunks.push(piece.bytes)
+  for await (const chunk of stream) {
+    if (chunk.kind === 'bytes') {
+      chunks.push(chunk.bytes)
     } else {
       chunks = []
       restarts += 1

@@ -8,10 +8,10 @@ const origins = {
   'registry.example.test': { verification: { signatures: 'required' as const } },
   '*.corp.example': { verification: { signatures: 'whenListed' as const } },
 }
-const place = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/v1/' }
-const down = new MirrorError('UPSTREAM_UNREACHABLE', 'Cannot read https://registry.example.test/v1/: refused', place)
+const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/v1/' }
+const down = new MirrorError('UPSTREAM_UNREACHABLE', 'Cannot read https://registry.example.test/v1/: refused', fields)
 const limited = new MirrorError('UPSTREAM_RATE_LIMITED', 'it limits our requests', {
-  ...place,
+  ...fields,
   upstreamStatus: 429,
   retryAfterMs: 30_000,
 })
@@ -27,8 +27,8 @@ beforeEach(() => {
 
 const registry = () => states.list([])[0]
 
-describe('the state of an origin', () => {
-  it('is known from the start for each configured host or pattern, and is as the admin API promises', () => {
+describe('origin health', () => {
+  it('every configured origin starts with the health "unknown", in the admin API\'s format', () => {
     const list = states.list([])
     expect(OriginList.parse({ items: list, next: null }).items).toEqual(list)
     expect(list.map(({ host, health, signatures }) => [host, health, signatures])).toEqual([
@@ -37,25 +37,25 @@ describe('the state of an origin', () => {
     ])
   })
 
-  it('is well after an answer, even if that says that something does not exist', () => {
-    const watch = states.watch('registry.example.test')
-    watch.failed(new MirrorError('PROVIDER_NOT_FOUND', 'it is not there', { address: 'a/b/c' }))
+  it('an origin is healthy after any response, even "not found"', () => {
+    const recorder = states.watch('registry.example.test')
+    recorder.failed(new MirrorError('PROVIDER_NOT_FOUND', 'it is not there', { address: 'a/b/c' }))
     expect(registry()).toMatchObject({ health: 'well', lastAnswerAt: '2026-12-01T10:00:00.000Z', lastError: null })
   })
 
-  it('is failing after an outage, and keeps the error after it has recovered', () => {
-    const watch = states.watch('registry.example.test')
-    watch.answered()
+  it('an origin is failing after an outage, and keeps its last error after it recovers', () => {
+    const recorder = states.watch('registry.example.test')
+    recorder.answered()
     now += 5_000
-    watch.failed(down)
+    recorder.failed(down)
     const lastError = { at: '2026-12-01T10:00:05.000Z', error: down.message, code: 'UPSTREAM_UNREACHABLE' }
     expect(registry()).toMatchObject({ health: 'failing', lastAnswerAt: '2026-12-01T10:00:00.000Z', lastError })
     now += 5_000
-    watch.answered()
+    recorder.answered()
     expect(registry()).toMatchObject({ health: 'well', lastAnswerAt: '2026-12-01T10:00:10.000Z', lastError })
   })
 
-  it('says when a failed origin is asked again', () => {
+  it('a failing origin shows when it will be retried', () => {
     states.watch('registry.example.test').failed(down)
     states.postpone('registry.example.test', now + 10_000)
     expect(registry()).toMatchObject({ health: 'failing', retryAt: '2026-12-01T10:00:10.000Z' })
@@ -63,23 +63,23 @@ describe('the state of an origin', () => {
     expect(registry()).toMatchObject({ health: 'failing', retryAt: null })
   })
 
-  it('is backing off while a host limits us, although another host answers', () => {
-    const watch = states.watch('registry.example.test')
-    watch.failed(limited)
-    watch.answered()
+  it('an origin is backing off until a rate limit ends, even if another request succeeds', () => {
+    const recorder = states.watch('registry.example.test')
+    recorder.failed(limited)
+    recorder.answered()
     expect(registry()).toMatchObject({ health: 'backingOff', retryAt: '2026-12-01T10:00:30.000Z' })
     now += 30_000
     expect(registry()).toMatchObject({ health: 'well', retryAt: null })
   })
 
-  it('does not change when the mirror stops or has an internal error', () => {
-    const watch = states.watch('registry.example.test')
-    watch.failed(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
-    watch.failed(new Error('a bug'))
+  it("a shutdown or an internal error does not change an origin's health", () => {
+    const recorder = states.watch('registry.example.test')
+    recorder.failed(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
+    recorder.failed(new Error('a bug'))
     expect(registry()).toMatchObject({ health: 'unknown', lastError: null })
   })
 
-  it('is shared by all hosts of a pattern; hosts that are not configured have none', () => {
+  it('hosts that match one pattern share a health state, and unconfigured hosts are not tracked', () => {
     states.watch('a.corp.example').answered()
     states.watch('b.corp.example').failed(down)
     states.watch('c.example').failed(down)
@@ -90,15 +90,15 @@ describe('the state of an origin', () => {
     ])
   })
 
-  it('counts its cached items by the host in their names', () => {
-    const held = [
+  it('cached providers and modules are counted for each origin, by the host in their names', () => {
+    const cached = [
       { name: 'registry.example.test/acme/widget 1.0.0 linux_amd64', kind: 'provider' },
       { name: 'registry.example.test/acme/widget 1.0.0 linux_arm64', kind: 'provider' },
       { name: 'a.corp.example/acme/widget 1.0.0 linux_amd64', kind: 'provider' },
       { name: 'b.corp.example/acme/vpc/aws 5.1.0', kind: 'module' },
       { name: 'not.configured.example/acme/vpc/aws 5.1.0', kind: 'module' },
     ] as const
-    expect(states.list(held).map(({ packages, modules }) => [packages, modules])).toEqual([
+    expect(states.list(cached).map(({ packages, modules }) => [packages, modules])).toEqual([
       [2, 0],
       [1, 1],
     ])

@@ -7,7 +7,7 @@ function fromJson(document: unknown): string | undefined {
   return findOriginText(Buffer.from(JSON.stringify(document)), 'json')
 }
 
-describe('what an origin says in an error', () => {
+describe("extracting the message from an origin's error response", () => {
   it.each([
     [{ errors: ['Not Found', 7, 'no key'] }, 'Not Found; no key'],
     [{ message: 'a\n\tb\u0000c' }, 'a b c'],
@@ -19,11 +19,11 @@ describe('what an origin says in an error', () => {
     [{ message: ' ' }, undefined],
     [{ detail: 'x' }, undefined],
     [null, undefined],
-  ])('%j is one line without secrets: %j', (document, text) => {
+  ])('turns the error body %j into one line without secrets: %j', (document, text) => {
     expect(fromJson(document)).toBe(text)
   })
 
-  it('throws nothing, whatever the bytes, and is short', () => {
+  it('never throws, and returns at most 200 characters for any body', () => {
     const bytes = fc.oneof(
       fc.uint8Array(),
       fc.jsonValue().map((json) => Buffer.from(JSON.stringify(json))),
@@ -39,7 +39,7 @@ describe('what an origin says in an error', () => {
   })
 
   it.each(['a', 'a:', 'a://', 'a://b ', ' ', '\u0000', '://', 'https://'])(
-    'takes no longer for a megabyte of %j',
+    'handles an error body with a megabyte of %j quickly',
     (unit) => {
       const text = unit.repeat(1e6 / unit.length)
       expect(cpuMs(() => fromJson({ message: text }))).toBeLessThan(2_000)

@@ -18,7 +18,7 @@ const url = `https://${origin}/doc`
 const basic = `Basic ${Buffer.from('user:p@ss').toString('base64')}`
 
 test.each(['http', 'https'])(
-  'documents, archives and redirects go through an %s proxy with its credentials',
+  'metadata, archives and redirects go through an %s proxy with its credentials',
   async (scheme) => {
     await using server = await startServer((request, response) => {
       if (request.url === '/away') response.writeHead(302, { location: 'https://cdn.test.example/file' }).end()
@@ -54,7 +54,7 @@ test('plain http goes through the http proxy', async () => {
   expect(proxy.authorizations).toEqual([basic])
 })
 
-test('documents and archives go through a socks5 proxy, which looks up the names', async () => {
+test('metadata and archives go through a SOCKS5 proxy, which resolves the host names', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using proxy = await startSocksProxy(server.port)
   await using client = await startClient(undefined, {
@@ -65,7 +65,7 @@ test('documents and archives go through a socks5 proxy, which looks up the names
   expect(proxy.asked).toEqual([`user:p@ss@${origin}:443`, 'user:p@ss@cdn.test.example:8443'])
 })
 
-test('a socks5 proxy that is not there is an outage, and the error does not show its password', async () => {
+test('an unreachable SOCKS5 proxy fails with UPSTREAM_UNREACHABLE, without revealing its password', async () => {
   await using client = await startClient(undefined, {
     retries: 0,
     proxy: { httpsProxy: `socks5://user:planted@localhost:${await freePort()}`, noProxy: '' },
@@ -86,7 +86,7 @@ test('IP addresses and allowedHosts are checked behind a proxy too', async () =>
   expect(proxy.asked).toEqual([])
 })
 
-test('the certificate behind the proxy is checked', async () => {
+test("the origin's certificate is verified when connecting through a proxy", async () => {
   await using server = await startServer((_request, response) => response.end('{}'), {
     certificateNames: ['wrong.example'],
   })
@@ -102,7 +102,7 @@ test('the certificate behind the proxy is checked', async () => {
   expect((await failureOf(strict.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
 })
 
-test('an https proxy with an unknown certificate is a certificate failure', async () => {
+test('an https proxy with an untrusted certificate fails with UPSTREAM_TLS', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using proxy = await startProxy(server.port, { tls: true })
   await using client = await startClient(undefined, {
@@ -117,28 +117,31 @@ test.each([
   [403, 1],
   [503, 3],
   [0, 3],
-])('a proxy that answers %i is named, and its password appears in no error and no log', async (status, attempts) => {
-  const lines: string[] = []
-  const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(line) })
-  await using server = await startServer((_request, response) => response.end('{}'))
-  await using proxy = await startProxy(server.port)
-  proxy.status = status
-  await using client = await startClient(undefined, {
-    log,
-    connectTimeoutMs: 300,
-    proxy: { httpsProxy: `http://user:hunter2@localhost:${proxy.port}`, noProxy: '' },
-  })
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
-  expect(error.code).toBe(status === 0 ? 'UPSTREAM_TIMEOUT' : 'UPSTREAM_UNREACHABLE')
-  if (status !== 0) expect(error.message).toContain('the proxy')
-  expect(proxy.asked.length).toBe(attempts)
-  log.error({ err: error }, 'failed')
-  const everything = inspect(error, { depth: 20, showHidden: true }) + lines.join('')
-  expect(everything).not.toContain('hunter2')
-  expect(everything).not.toContain(Buffer.from('user:hunter2').toString('base64'))
-})
+])(
+  'a proxy that responds with %i fails the request, and its password is in no error or log',
+  async (status, attempts) => {
+    const lines: string[] = []
+    const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(line) })
+    await using server = await startServer((_request, response) => response.end('{}'))
+    await using proxy = await startProxy(server.port)
+    proxy.status = status
+    await using client = await startClient(undefined, {
+      log,
+      connectTimeoutMs: 300,
+      proxy: { httpsProxy: `http://user:hunter2@localhost:${proxy.port}`, noProxy: '' },
+    })
+    const error = await failureOf(client.fetchDocument(documentRequest(url)))
+    expect(error.code).toBe(status === 0 ? 'UPSTREAM_TIMEOUT' : 'UPSTREAM_UNREACHABLE')
+    if (status !== 0) expect(error.message).toContain('the proxy')
+    expect(proxy.asked.length).toBe(attempts)
+    log.error({ err: error }, 'failed')
+    const everything = inspect(error, { depth: 20, showHidden: true }) + lines.join('')
+    expect(everything).not.toContain('hunter2')
+    expect(everything).not.toContain(Buffer.from('user:hunter2').toString('base64'))
+  },
+)
 
-test('a proxy that refuses connections is named, with the variables that may name it', async () => {
+test('if a proxy refuses connections, the error names it and the proxy environment variables', async () => {
   await using client = await startClient(undefined, {
     proxy: { httpsProxy: `http://u:hunter2@localhost:${await freePort()}`, noProxy: '' },
   })
@@ -199,13 +202,13 @@ test.each([
   ['', 'https://[::1]/', true],
   ['', 'https://registry.example/', false],
   ['.', 'https://registry.example/', false],
-])('NO_PROXY "%s" and %s: direct is %s', (noProxy, url, direct) => {
+])('with NO_PROXY "%s", %s bypasses the proxy: %s', (noProxy, url, direct) => {
   const proxies = createProxySelector({ httpsProxy: 'proxy.example:3128', noProxy })
   expect(proxies.find(new URL(url)) === undefined).toBe(direct)
 })
 
 test.each(['socks4://proxy.example', 'http://', 'https://:secret@'])(
-  'the proxy %s is a configuration error',
+  'the invalid proxy URL %s is a configuration error',
   (httpsProxy) => {
     expect(() => createProxySelector({ httpsProxy, noProxy: '' })).toThrow(
       expect.objectContaining({ code: 'CONFIGURATION' }),
@@ -213,7 +216,7 @@ test.each(['socks4://proxy.example', 'http://', 'https://:secret@'])(
   },
 )
 
-test('each scheme has its own proxy', () => {
+test('the HTTPS proxy is not used for http URLs', () => {
   const proxies = createProxySelector({ httpsProxy: 'http://a:1', noProxy: '' })
   expect(proxies.find(new URL('http://registry.example'))).toBeUndefined()
   expect(proxies.find(new URL('https://registry.example'))?.url.href).toBe('http://a:1/')

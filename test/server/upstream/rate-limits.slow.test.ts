@@ -18,12 +18,11 @@ import {
 
 const url = `https://${origin}/doc`
 
-function answer(status: number, headers = {}): OriginResponse {
+function createResponse(status: number, headers = {}): OriginResponse {
   return { url: new URL(url), status, headers, body: Readable.from([]) as OriginResponse['body'] }
 }
 
-/** The limit that is thrown. */
-function limitOf(check: () => void): AttemptFailed {
+function catchRateLimit(check: () => void): AttemptFailed {
   try {
     check()
   } catch (error) {
@@ -56,7 +55,7 @@ test('after a 429, no path of the host is requested before Retry-After has passe
   expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
 })
 
-test('a short Retry-After is waited for', async () => {
+test('a request waits out a short Retry-After, and then succeeds', async () => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '1' }).end()
     else response.end('{}')
@@ -68,7 +67,7 @@ test('a short Retry-After is waited for', async () => {
   expect(client.observed.retried).toEqual(['rate-limit'])
 })
 
-test('a 503 that asks for a long pause fails at once, and blocks nobody', async () => {
+test('a 503 with a long Retry-After fails immediately, and does not block later requests', async () => {
   await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '60' }).end())
   await using client = await startClient(server)
   expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
@@ -85,31 +84,31 @@ test.each([
   [403, { 'x-ratelimit-remaining': '0' }, 1_000],
   [403, { 'x-ratelimit-remaining': '0', 'x-ratelimit-reset': '1800000020' }, 20_000],
   [403, { 'retry-after': '30' }, 30_000],
-])('a %i with %j is a rate limit of %i ms', (status, headers, retryAfterMs) => {
+])('a %i response with the headers %j is a rate limit of %i ms', (status, headers, retryAfterMs) => {
   const limits = new RateLimits(() => 1_800_000_000_000)
-  const failed = limitOf(() => limits.assertNotLimited(answer(status, headers)))
+  const failed = catchRateLimit(() => limits.assertNotLimited(createResponse(status, headers)))
   expect(failed.failure.is('UPSTREAM_RATE_LIMITED') && failed.failure.fields).toMatchObject({
     upstreamStatus: status,
     retryAfterMs,
   })
 })
 
-test('without a hint, each pause is twice as long as the one before, until the host answers', () => {
+test('without Retry-After, rate limit pauses double up to 60 s, and reset after a success', () => {
   let now = 1_800_000_000_000
   const limits = new RateLimits(() => now)
   const pauses = Array.from({ length: 8 }, () => {
-    const { retryAfterMs = 0 } = limitOf(() => limits.assertNotLimited(answer(429)))
+    const { retryAfterMs = 0 } = catchRateLimit(() => limits.assertNotLimited(createResponse(429)))
     // Requests that were sent together are limited together.
-    expect(limitOf(() => limits.assertNotLimited(answer(429))).retryAfterMs).toBe(retryAfterMs)
+    expect(catchRateLimit(() => limits.assertNotLimited(createResponse(429))).retryAfterMs).toBe(retryAfterMs)
     now += retryAfterMs
     return retryAfterMs / 1_000
   })
   expect(pauses).toEqual([1, 2, 4, 8, 16, 32, 60, 60])
-  limits.assertNotLimited(answer(200))
-  expect(limitOf(() => limits.assertNotLimited(answer(429))).retryAfterMs).toBe(1_000)
+  limits.assertNotLimited(createResponse(200))
+  expect(catchRateLimit(() => limits.assertNotLimited(createResponse(429))).retryAfterMs).toBe(1_000)
 })
 
-test('an archive waits through a rate limit that a document cannot wait for', async () => {
+test('an archive download waits out a rate limit that is too long for a metadata request', async () => {
   await using server = await startServer((_request, response) => {
     if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '9' }).end()
     else response.end('zip')
@@ -119,7 +118,7 @@ test('an archive waits through a rate limit that a document cannot wait for', as
   expect(server.requests.length).toBe(2)
 }, 30_000)
 
-test('a plain 403 is an answer', async () => {
+test('a 403 with remaining quota is returned as a normal response, not a rate limit', async () => {
   await using server = await startServer((_request, response) =>
     response.writeHead(403, { 'x-ratelimit-remaining': '7' }).end(),
   )
@@ -127,7 +126,7 @@ test('a plain 403 is an answer', async () => {
   expect((await client.fetchDocument(documentRequest(url))).status).toBe(403)
 })
 
-test('the limit of one host does not affect another', async () => {
+test("one host's rate limit does not affect another host", async () => {
   await using other = await startServer((_request, response) => response.end('{}'))
   await using server = await startServer((_request, response) => response.writeHead(429, { 'retry-after': '30' }).end())
   await using client = await startClient(server, { allowPrivateAddresses: true })
@@ -145,7 +144,7 @@ test('Retry-After is read as seconds and in all three date formats of HTTP', () 
   for (const text of [undefined, '', '-1', '1.5', 'soon']) expect(parseRetryAfter(text, now)).toBeUndefined()
 })
 
-test('Retry-After is read back as printed; any other text is ignored', () => {
+test('Retry-After values round-trip, and arbitrary or huge text is handled safely', () => {
   const now = Date.UTC(2026, 0, 1)
   const second = fc.integer({ min: 0, max: 4_000_000_000 })
   fc.assert(

@@ -1,19 +1,19 @@
 import { expect, test } from 'vitest'
 import { documentRequest, failureOf, origin, startClient, startServer } from './origin-fixture.ts'
 
-test('redirects are followed and the answer names its final URL', async () => {
+test('redirects are followed, and the response has the final URL', async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/a') response.writeHead(301, { location: 'sub/b?q=1#part' }).end('moved')
     else response.setHeader('content-type', 'Application/JSON; charset=utf-8').end('{"ok":true}')
   })
   await using client = await startClient(server)
-  const answer = await client.fetchDocument(documentRequest(`https://${origin}/a`))
-  expect(answer.url.href).toBe(`https://${origin}/sub/b?q=1`)
-  expect(answer.mediaType).toBe('application/json')
-  expect(answer.body.toString()).toBe('{"ok":true}')
+  const response = await client.fetchDocument(documentRequest(`https://${origin}/a`))
+  expect(response.url.href).toBe(`https://${origin}/sub/b?q=1`)
+  expect(response.mediaType).toBe('application/json')
+  expect(response.body.toString()).toBe('{"ok":true}')
 })
 
-test('a redirect loop ends at once', async () => {
+test('a redirect loop fails as soon as a URL repeats', async () => {
   await using server = await startServer((request, response) =>
     response.writeHead(302, { location: request.url === '/a' ? '/b' : '/a' }).end(),
   )
@@ -23,7 +23,7 @@ test('a redirect loop ends at once', async () => {
   expect(server.requests.length).toBe(2)
 })
 
-test('no more redirects are followed than allowed', async () => {
+test('a request fails if it needs more than maxRedirects redirects', async () => {
   await using server = await startServer((_request, response) =>
     response.writeHead(302, { location: `/${server.requests.length}` }).end(),
   )
@@ -33,7 +33,7 @@ test('no more redirects are followed than allowed', async () => {
   expect(server.requests.length).toBe(4)
 })
 
-test('a redirect to something that is not a URL is an error, one without Location is an answer', async () => {
+test('a redirect to an invalid URL fails, and a 300 without Location is returned as is', async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/bad') response.writeHead(302, { location: 'https://[' }).end()
     else response.writeHead(300).end('choose')
@@ -41,11 +41,11 @@ test('a redirect to something that is not a URL is an error, one without Locatio
   await using client = await startClient(server)
   const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/bad`)))
   expect(error.code).toBe('UPSTREAM_INVALID')
-  const answer = await client.fetchDocument(documentRequest(`https://${origin}/none`))
-  expect([answer.status, answer.body.toString()]).toEqual([300, 'choose'])
+  const response = await client.fetchDocument(documentRequest(`https://${origin}/none`))
+  expect([response.status, response.body.toString()]).toEqual([300, 'choose'])
 })
 
-test('every request carries the fixed headers and the list of hops, which ends with this instance', async () => {
+test('every upstream request has the standard headers, and Terramirror-Hops ends with this instance', async () => {
   await using server = await startServer((request, response) => {
     if (request.url === '/a') response.writeHead(302, { location: '/b' }).end()
     else response.end('{}')

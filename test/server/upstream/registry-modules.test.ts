@@ -9,7 +9,7 @@ import { MemoryOriginClient } from './memory-origin-client.ts'
 
 const MODULES = 'https://registry.acme.example/v1/modules/'
 
-test('a list that names inputs and outputs of every version is read, however long', async () => {
+test('a module version list with 10 MB of input descriptions is accepted', async () => {
   const client = new MemoryOriginClient()
   const discovery = new Discovery({
     hostname: parseHostname('registry.acme.example'),

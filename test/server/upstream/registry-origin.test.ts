@@ -51,18 +51,24 @@ function request() {
   return { signal: AbortSignal.timeout(20_000), hops: [] }
 }
 
-function query(platforms: readonly string[], patience = AbortSignal.timeout(15_000)) {
-  return { address: ADDRESS, spelling: '1.0.0', platforms: platforms.map(parsePlatform), extend: true, patience }
+function query(platforms: readonly string[], softDeadline = AbortSignal.timeout(15_000)) {
+  return {
+    address: ADDRESS,
+    spelling: '1.0.0',
+    platforms: platforms.map(parsePlatform),
+    extend: true,
+    patience: softDeadline,
+  }
 }
 
-function name(claim: PlatformClaim): string {
-  return `${formatPlatform(claim.platform)} ${claim.kind}`
+function name(metadata: PlatformClaim): string {
+  return `${formatPlatform(metadata.platform)} ${metadata.kind}`
 }
 
 test.each([
   [3, undefined],
   [4, 'UPSTREAM_INVALID'],
-])('%i redirects of the discovery document: %s', async (redirects, code) => {
+])('service discovery follows at most three redirects: %i redirects give the error %s', async (redirects, code) => {
   const { discovery } = connect()
   let step = 0
   const redirect = () => `/.well-known/terraform.json?step=${++step}`
@@ -74,42 +80,42 @@ test.each([
   expect(await found).toBe(code ?? 'https://registry.example.test/v1/providers/')
 })
 
-test('versions, a release with what only its sums name, and an archive come over the wire', async () => {
+test('versions, a release with a platform listed only in SHA256SUMS, and an archive are fetched over HTTPS', async () => {
   const { upstream } = connect()
   const { versions } = await upstream.versions(ADDRESS, request())
   expect(versions.map(({ spelling }) => spelling)).toEqual(['1.0.0'])
 
-  const claim = await upstream.release(query([...PLATFORMS, 'plan9_386']), request())
+  const metadata = await upstream.release(query([...PLATFORMS, 'plan9_386']), request())
   const published = PLATFORMS.map((platform) => `${platform} published`)
-  expect(claim.platforms.map(name)).toEqual([...published, 'plan9_386 absent', 'openbsd_amd64 published'])
-  expect(claim.checksums).toHaveLength(1)
-  expect(Buffer.isBuffer(claim.checksums[0]?.sums) && Buffer.isBuffer(claim.checksums[0]?.signature)).toBe(true)
+  expect(metadata.platforms.map(name)).toEqual([...published, 'plan9_386 absent', 'openbsd_amd64 published'])
+  expect(metadata.checksums).toHaveLength(1)
+  expect(Buffer.isBuffer(metadata.checksums[0]?.sums) && Buffer.isBuffer(metadata.checksums[0]?.signature)).toBe(true)
   expect([origin.count('discovery'), origin.count('sums'), origin.count('signature')]).toEqual([1, 1, 1])
 
-  const [first] = claim.platforms
+  const [first] = metadata.platforms
   if (first?.kind !== 'published') throw new Error('not published')
   const chunks: Buffer[] = []
-  for await (const piece of await upstream.openArchive(first, request())) {
-    if (piece.kind === 'bytes') chunks.push(piece.bytes)
+  for await (const chunk of await upstream.openArchive(first, request())) {
+    if (chunk.kind === 'bytes') chunks.push(chunk.bytes)
   }
   expect(Buffer.concat(chunks).subarray(0, 2).toString()).toBe('PK')
 })
 
-test('when the patience ends, one complete platform is enough', async () => {
+test('after the soft deadline, a release is returned without waiting for a hanging platform', async () => {
   const { upstream } = connect()
-  const patience = new AbortController()
+  const softDeadline = new AbortController()
   origin.fault({ kind: 'download', platform: 'darwin_arm64' }, { hang: true })
-  const claimed = upstream.release(query(PLATFORMS, patience.signal), request())
+  const fetching = upstream.release(query(PLATFORMS, softDeadline.signal), request())
   await origin.until(() => origin.count('signature') === 1 && origin.inFlight === 1)
-  patience.abort()
-  const { platforms, checksums } = await claimed
-  // Answers that are still on the wire when the patience ends may count as missing too.
-  const failed = platforms.flatMap((claim) =>
-    claim.kind === 'failed' ? [[formatPlatform(claim.platform), claim.error.code]] : [],
+  softDeadline.abort()
+  const { platforms, checksums } = await fetching
+  // Responses that are still in transit at the soft deadline may count as missing too.
+  const failed = platforms.flatMap((metadata) =>
+    metadata.kind === 'failed' ? [[formatPlatform(metadata.platform), metadata.error.code]] : [],
   )
   expect(failed).toContainEqual(['darwin_arm64', 'UPSTREAM_TIMEOUT'])
   expect(failed.every(([, code]) => code === 'UPSTREAM_TIMEOUT')).toBe(true)
-  expect(platforms.some((claim) => claim.kind === 'published')).toBe(true)
+  expect(platforms.some((metadata) => metadata.kind === 'published')).toBe(true)
   expect(checksums).toMatchObject([{ sums: expect.any(Buffer), signature: expect.any(Buffer) }])
   await origin.until(() => origin.inFlight === 0)
 })

@@ -15,7 +15,7 @@ const PROVIDER = 'https://registry.acme.example/v1/providers/acme/widget/'
 const FILES = 'https://files.acme.example/1.0.0'
 const SUMS = `${FILES}/SHA256SUMS`
 const SIGNATURE = `${FILES}/SHA256SUMS.sig`
-const FOURTEEN = [
+const COMMON_PLATFORMS = [
   ...['linux_amd64', 'linux_arm64', 'linux_386', 'linux_arm', 'darwin_amd64', 'darwin_arm64'],
   ...['windows_amd64', 'windows_arm64', 'windows_386', 'windows_arm'],
   ...['freebsd_amd64', 'freebsd_arm64', 'freebsd_386', 'freebsd_arm'],
@@ -75,22 +75,22 @@ function publishSums(client: MemoryOriginClient, platforms: readonly string[]) {
   client.on(SIGNATURE, { mediaType: 'application/octet-stream', body: Buffer.from([0x88, 0x00]) })
 }
 
-function kinds(claim: ReleaseClaim): Record<string, PlatformClaim['kind']> {
-  return Object.fromEntries(claim.platforms.map((platform) => [formatPlatform(platform.platform), platform.kind]))
+function kinds(metadata: ReleaseClaim): Record<string, PlatformClaim['kind']> {
+  return Object.fromEntries(metadata.platforms.map((platform) => [formatPlatform(platform.platform), platform.kind]))
 }
 
-function codes(claim: ReleaseClaim): Record<string, string> {
+function codes(metadata: ReleaseClaim): Record<string, string> {
   return Object.fromEntries(
-    claim.platforms.flatMap((entry) =>
+    metadata.platforms.flatMap((entry) =>
       entry.kind === 'failed' ? [[formatPlatform(entry.platform), entry.error.code]] : [],
     ),
   )
 }
 
-describe('versions', () => {
+describe("a provider's version list", () => {
   const LIST = `${PROVIDER}versions`
 
-  test('are asked below the service, as a trusted service of the origin, with the hops', async () => {
+  test('the version list is requested below the service URL, as a trusted request with the hops', async () => {
     const { client, upstream } = setUp()
     client.on(LIST, { mediaType: '', body: { versions: [{ version: '1.0.0' }] } })
     const { versions } = await upstream.versions(ADDRESS, request())
@@ -100,14 +100,14 @@ describe('versions', () => {
     expect(String(client.requests[0]?.url)).toBe(LIST)
   })
 
-  test('percent-encode the parts of the address', async () => {
+  test("the parts of a provider address are percent-encoded in the version list's URL", async () => {
     const { client, upstream } = setUp()
     client.on('https://registry.acme.example/v1/providers/b%C3%BCcher/widget/versions', { body: { versions: [] } })
     const { versions } = await upstream.versions({ ...ADDRESS, namespace: 'bücher' }, request())
     expect(versions).toEqual([])
   })
 
-  test('one bad version does not hide the others', async () => {
+  test('one invalid version in the list does not hide the other versions', async () => {
     const { client, upstream } = setUp()
     client.on(LIST, { body: { versions: [{ version: '2.5.2' }, { version: 'v2.5.3-alpha1' }] } })
     const { versions, problems } = await upstream.versions(ADDRESS, request())
@@ -115,7 +115,7 @@ describe('versions', () => {
     expect(problems).toHaveLength(1)
   })
 
-  test('404 means that there is no such provider', async () => {
+  test('a 404 for the version list fails with PROVIDER_NOT_FOUND', async () => {
     const { client, upstream } = setUp()
     client.on(LIST, { redirect: '/gone?sig=secret' })
     client.on('https://registry.acme.example/gone?sig=secret', { status: 404, body: '' })
@@ -126,7 +126,7 @@ describe('versions', () => {
     expect(String(error)).not.toContain('secret')
   })
 
-  test.each([401, 403, 410, 304])('status %i is an outage', async (status) => {
+  test.each([401, 403, 410, 304])('status %i for the version list fails with UPSTREAM_STATUS', async (status) => {
     const { client, upstream } = setUp()
     client.on(LIST, { status, body: { errors: ['no\nentry, see https://x.example/y?token=secret'] } })
     const error = await upstream.versions(ADDRESS, request()).catch((reason: unknown) => reason)
@@ -137,9 +137,9 @@ describe('versions', () => {
 
   test.each([
     ['sent as a web page', 'text/html', '{"versions":[{"version":"1.0.0"}]}'],
-    ['without a type', '', '{"versions":[{"version":"1.0.0"}]}'],
-    ['with more behind it', 'application/json', '{"versions":[{"version":"1.0.0"}]}\n\n<!-- 3 ms -->\n'],
-  ])('a list %s is read, as clients do', async (_name, mediaType, body) => {
+    ['without a media type', '', '{"versions":[{"version":"1.0.0"}]}'],
+    ['with trailing data', 'application/json', '{"versions":[{"version":"1.0.0"}]}\n\n<!-- 3 ms -->\n'],
+  ])('a version list %s is accepted, as in Terraform', async (_name, mediaType, body) => {
     const { client, upstream } = setUp()
     client.on(LIST, { mediaType, body })
     expect((await upstream.versions(ADDRESS, request())).versions).toMatchObject([{ version: '1.0.0' }])
@@ -149,59 +149,62 @@ describe('versions', () => {
     ['a web page', 'text/html', '<html></html>'],
     ['text', 'text/plain', 'hello'],
     ['other JSON', 'application/json', { hello: 1 }],
-  ])('%s is UPSTREAM_INVALID that names the URL', async (_name, mediaType, body) => {
-    const { client, upstream } = setUp()
-    client.on(LIST, { mediaType, body })
-    const error = await upstream.versions(ADDRESS, request()).catch((reason: unknown) => reason)
-    expect(error).toMatchObject({ code: 'UPSTREAM_INVALID', message: expect.stringContaining(LIST) })
-    if (mediaType !== 'application/json') expect(String(error)).toContain(mediaType)
-  })
+  ])(
+    '%s instead of a version list fails with UPSTREAM_INVALID, and the error names the URL',
+    async (_name, mediaType, body) => {
+      const { client, upstream } = setUp()
+      client.on(LIST, { mediaType, body })
+      const error = await upstream.versions(ADDRESS, request()).catch((reason: unknown) => reason)
+      expect(error).toMatchObject({ code: 'UPSTREAM_INVALID', message: expect.stringContaining(LIST) })
+      if (mediaType !== 'application/json') expect(String(error)).toContain(mediaType)
+    },
+  )
 })
 
-describe('release', () => {
-  test('platforms are asked four at a time, the sums and the signature once', async () => {
+describe('fetching release metadata', () => {
+  test('platforms are requested four at a time, and SHA256SUMS and its signature only once', async () => {
     const { client, upstream } = setUp()
     let waiting = 0
     let mostWaiting = 0
     const group = Promise.withResolvers<void>()
-    for (const name of FOURTEEN) {
+    for (const name of COMMON_PLATFORMS) {
       client.on(documentUrl(name), async () => {
         waiting++
         mostWaiting = Math.max(mostWaiting, waiting)
         if (waiting === 4) group.resolve()
-        await group.promise // a client that asks one by one never gets here
+        await group.promise // a client that requests them one by one never gets here
         await sleep(1)
         waiting--
         return { body: downloadDocument(parsePlatform(name)) }
       })
     }
-    publishSums(client, FOURTEEN)
-    const claim = await upstream.release(query(FOURTEEN), request())
+    publishSums(client, COMMON_PLATFORMS)
+    const metadata = await upstream.release(query(COMMON_PLATFORMS), request())
 
     expect(mostWaiting).toBe(4)
-    expect(claim.platforms.map((entry) => formatPlatform(entry.platform))).toEqual(FOURTEEN)
-    expect(claim.platforms.every((entry) => entry.kind === 'published' && entry.checksums === 0)).toBe(true)
-    expect(claim.checksums).toMatchObject([{ sumsUrl: SUMS, signatureUrl: SIGNATURE }])
-    expect(claim.checksums[0]?.signature).toEqual(Buffer.from([0x88, 0x00]))
+    expect(metadata.platforms.map((entry) => formatPlatform(entry.platform))).toEqual(COMMON_PLATFORMS)
+    expect(metadata.platforms.every((entry) => entry.kind === 'published' && entry.checksums === 0)).toBe(true)
+    expect(metadata.checksums).toMatchObject([{ sumsUrl: SUMS, signatureUrl: SIGNATURE }])
+    expect(metadata.checksums[0]?.signature).toEqual(Buffer.from([0x88, 0x00]))
     expect(client.count(SUMS)).toBe(1)
     expect(client.count(SIGNATURE)).toBe(1)
     expect(client.requests).toHaveLength(16)
   })
 
-  test('documents go out as trusted services, files do not, and all carry hops and limits', async () => {
+  test('download metadata requests are trusted with the token, checksum requests are not, and all have limits', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64'])
     publishSums(client, ['linux_amd64'])
     await upstream.release(query(['linux_amd64']), request())
-    const asked = Object.fromEntries(client.requests.map((entry) => [String(entry.url), entry]))
-    expect(asked[documentUrl('linux_amd64')]).toMatchObject({ trusted: true, maxBytes: 4_000_000 })
-    expect(asked[SUMS]).toMatchObject({ accept: '*/*', maxBytes: 4_000_000 })
-    expect(asked[SIGNATURE]).toMatchObject({ accept: '*/*', maxBytes: 256_000 })
-    expect(asked[SUMS]?.trusted ?? asked[SIGNATURE]?.trusted).toBeUndefined()
+    const requested = Object.fromEntries(client.requests.map((entry) => [String(entry.url), entry]))
+    expect(requested[documentUrl('linux_amd64')]).toMatchObject({ trusted: true, maxBytes: 4_000_000 })
+    expect(requested[SUMS]).toMatchObject({ accept: '*/*', maxBytes: 4_000_000 })
+    expect(requested[SIGNATURE]).toMatchObject({ accept: '*/*', maxBytes: 256_000 })
+    expect(requested[SUMS]?.trusted ?? requested[SIGNATURE]?.trusted).toBeUndefined()
     for (const entry of client.requests) expect(entry.hops).toEqual(['mirror-a', 'mirror-b'])
   })
 
-  test('sums are under way before the slowest platform has answered', async () => {
+  test('SHA256SUMS is requested before the slowest platform has responded', async () => {
     const { client, upstream } = setUp()
     const slow = Promise.withResolvers<void>()
     publish(client, ['linux_amd64'])
@@ -210,25 +213,25 @@ describe('release', () => {
       await slow.promise
       return { body: downloadDocument(parsePlatform('darwin_arm64')) }
     })
-    const claim = upstream.release(query(['linux_amd64', 'darwin_arm64']), request())
+    const metadata = upstream.release(query(['linux_amd64', 'darwin_arm64']), request())
     await expect.poll(() => client.count(SUMS) + client.count(SIGNATURE)).toBe(2)
     slow.resolve()
-    expect(kinds(await claim)).toEqual({ linux_amd64: 'published', darwin_arm64: 'published' })
+    expect(kinds(await metadata)).toEqual({ linux_amd64: 'published', darwin_arm64: 'published' })
   })
 
-  test('each distinct pair of checksums is listed once', async () => {
+  test('each distinct pair of SHA256SUMS and signature URLs is listed once', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64', 'linux_arm64'])
     publish(client, ['darwin_arm64'], { shasums_url: `${FILES}/OTHER` })
     publish(client, ['windows_amd64'], { shasums_signature_url: '' })
     publish(client, ['freebsd_amd64'], { shasums_url: null })
     publishSums(client, [])
-    const asked = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64', 'freebsd_amd64']
-    const { platforms, checksums } = await upstream.release(query(asked), request())
+    const requested = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64', 'freebsd_amd64']
+    const { platforms, checksums } = await upstream.release(query(requested), request())
     const pairs = platforms.map((entry) => {
       if (entry.kind !== 'published') return entry.kind
-      const claim = entry.checksums === undefined ? undefined : checksums[entry.checksums]
-      return [claim?.sumsUrl, claim?.signatureUrl]
+      const metadata = entry.checksums === undefined ? undefined : checksums[entry.checksums]
+      return [metadata?.sumsUrl, metadata?.signatureUrl]
     })
     expect(pairs).toEqual([
       [SUMS, SIGNATURE],
@@ -238,10 +241,10 @@ describe('release', () => {
       [undefined, undefined],
     ])
     expect(checksums).toHaveLength(3)
-    expect(checksums.find((claim) => claim.signatureUrl === undefined)?.signature).toBeUndefined()
+    expect(checksums.find((metadata) => metadata.signatureUrl === undefined)?.signature).toBeUndefined()
   })
 
-  test('a platform whose document is 404 is absent, in the words of the origin', async () => {
+  test("a platform whose download metadata is 404 is reported as absent, with the origin's message", async () => {
     const { client, upstream } = setUp()
     publish(client, ['darwin_arm64'])
     publishSums(client, ['darwin_arm64'])
@@ -249,13 +252,13 @@ describe('release', () => {
     client.on(documentUrl('linux_amd64'), { status: 404, body: { errors: [text, 7] } })
     client.on(documentUrl('linux_arm64'), { status: 404, body: { message: 'Not Found' } })
     client.on(documentUrl('linux_arm'), { status: 404, body: 'Not Found' })
-    const asked = ['linux_amd64', 'linux_arm64', 'linux_arm', 'darwin_arm64']
-    const claim = await upstream.release(query(asked), request())
-    expect(kinds(claim)).toEqual({
+    const requested = ['linux_amd64', 'linux_arm64', 'linux_arm', 'darwin_arm64']
+    const metadata = await upstream.release(query(requested), request())
+    expect(kinds(metadata)).toEqual({
       ...{ linux_amd64: 'absent', linux_arm64: 'absent', linux_arm: 'absent' },
       darwin_arm64: 'published',
     })
-    const [first, second, third] = claim.platforms
+    const [first, second, third] = metadata.platforms
     expect(first).toMatchObject({
       upstreamUrl: documentUrl('linux_amd64'),
       detail: expect.stringMatching(/^signing key not found at https:\/\/x\.example\/k x{20,}$/),
@@ -269,7 +272,7 @@ describe('release', () => {
     expect(kinds(later)).toMatchObject({ linux_amd64: 'published' })
   })
 
-  test('other answers for one platform fail that platform only', async () => {
+  test('an error for one platform fails only that platform', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64'])
     publishSums(client, [])
@@ -278,10 +281,10 @@ describe('release', () => {
     client.on(documentUrl('linux_arm'), { mediaType: 'text/html', body: '<html>' })
     client.on(documentUrl('darwin_arm64'), () => Promise.reject(failure('UPSTREAM_UNREACHABLE', new URL(PROVIDER))))
     client.on(documentUrl('darwin_amd64'), { body: downloadDocument(parsePlatform('linux_amd64')) })
-    const asked = ['linux_amd64', 'linux_arm64', 'linux_386', 'linux_arm', 'darwin_arm64', 'darwin_amd64']
-    const claim = await upstream.release(query(asked), request())
-    expect(kinds(claim)).toMatchObject({ linux_amd64: 'published' })
-    expect(codes(claim)).toEqual({
+    const requested = ['linux_amd64', 'linux_arm64', 'linux_386', 'linux_arm', 'darwin_arm64', 'darwin_amd64']
+    const metadata = await upstream.release(query(requested), request())
+    expect(kinds(metadata)).toMatchObject({ linux_amd64: 'published' })
+    expect(codes(metadata)).toEqual({
       ...{ linux_arm64: 'UPSTREAM_STATUS', linux_386: 'UPSTREAM_STATUS', linux_arm: 'UPSTREAM_INVALID' },
       ...{ darwin_arm64: 'UPSTREAM_UNREACHABLE', darwin_amd64: 'UPSTREAM_INVALID' },
     })
@@ -291,9 +294,9 @@ describe('release', () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64'])
     client.on(SIGNATURE, { status: 403, body: '' })
-    const claim = await upstream.release(query(['linux_amd64']), request())
-    expect(kinds(claim)).toEqual({ linux_amd64: 'published' })
-    expect(claim.checksums[0]).toMatchObject({
+    const metadata = await upstream.release(query(['linux_amd64']), request())
+    expect(kinds(metadata)).toEqual({ linux_amd64: 'published' })
+    expect(metadata.checksums[0]).toMatchObject({
       sums: {
         code: 'UPSTREAM_STATUS',
         message: expect.stringContaining('checksums 404'),
@@ -303,28 +306,28 @@ describe('release', () => {
     })
   })
 
-  test('URLs resolve against the final URL of the document', async () => {
+  test('relative URLs in download metadata resolve against its final URL after redirects', async () => {
     const { client, upstream } = setUp()
     const final = 'https://cdn.example/t/widget/1.0.0/doc.json'
     const relative = { download_url: 'amd64/x.zip', shasums_url: '/s/SUMS', shasums_signature_url: '../SUMS.sig' }
     client.on(documentUrl('linux_amd64'), { redirect: final })
     client.on(final, { body: downloadDocument(parsePlatform('linux_amd64'), relative) })
-    const claim = await upstream.release(query(['linux_amd64']), request())
+    const metadata = await upstream.release(query(['linux_amd64']), request())
     const archiveUrl = 'https://cdn.example/t/widget/1.0.0/amd64/x.zip'
-    expect(claim.platforms).toMatchObject([{ kind: 'published', archiveUrl, documentUrl: final }])
+    expect(metadata.platforms).toMatchObject([{ kind: 'published', archiveUrl, documentUrl: final }])
     const expected = { sumsUrl: 'https://cdn.example/s/SUMS', signatureUrl: 'https://cdn.example/t/widget/SUMS.sig' }
-    expect(claim.checksums).toMatchObject([expected])
+    expect(metadata.checksums).toMatchObject([expected])
   })
 
-  test('build metadata goes out with a literal plus sign', async () => {
+  test('a version with build metadata is requested with an unescaped plus sign', async () => {
     const { client, upstream } = setUp()
     client.on(documentUrl('linux_amd64', '0.2.1+1'), { body: downloadDocument(parsePlatform('linux_amd64')) })
-    const claim = await upstream.release(query(['linux_amd64'], { spelling: '0.2.1+1' }), request())
-    expect(kinds(claim)).toEqual({ linux_amd64: 'published' })
+    const metadata = await upstream.release(query(['linux_amd64'], { spelling: '0.2.1+1' }), request())
+    expect(kinds(metadata)).toEqual({ linux_amd64: 'published' })
     expect(String(client.requests[0]?.url)).toContain('/0.2.1+1/download/')
   })
 
-  test('a failed discovery is thrown, not part of the claim', async () => {
+  test('a service discovery failure is thrown instead of reported for each platform', async () => {
     const client = new MemoryOriginClient()
     const memory = { get: async () => undefined, set: async () => {} }
     const options = { hostname: HOST, client, overrides: {}, memory, freshForMs: 1, graceMs: 1 }
@@ -335,13 +338,13 @@ describe('release', () => {
   })
 })
 
-describe('platforms that only SHA256SUMS names', () => {
-  test('are requested after the listed ones; a 404 for one of them is not reported', async () => {
+describe('platforms that are listed only in SHA256SUMS', () => {
+  test('platforms listed only in SHA256SUMS are requested last, and omitted after a 404', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64', 'linux_riscv64', 'openbsd_amd64'])
     publishSums(client, ['linux_amd64', 'openbsd_amd64', 'linux_riscv64', 'plan9_386'])
-    const claim = await upstream.release(query(['linux_amd64', 'darwin_arm64']), request())
-    expect(claim.platforms.map((entry) => [formatPlatform(entry.platform), entry.kind])).toEqual([
+    const metadata = await upstream.release(query(['linux_amd64', 'darwin_arm64']), request())
+    expect(metadata.platforms.map((entry) => [formatPlatform(entry.platform), entry.kind])).toEqual([
       ['linux_amd64', 'published'],
       ['darwin_arm64', 'absent'],
       ['openbsd_amd64', 'published'],
@@ -352,38 +355,38 @@ describe('platforms that only SHA256SUMS names', () => {
     expect(client.count(SUMS)).toBe(1)
   })
 
-  test('are not requested if the query says so', async () => {
+  test('platforms listed only in SHA256SUMS are not requested without includeUnlistedPlatforms', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64', 'openbsd_amd64'])
     publishSums(client, ['linux_amd64', 'openbsd_amd64'])
-    const claim = await upstream.release(query(['linux_amd64'], { extend: false }), request())
-    expect(kinds(claim)).toEqual({ linux_amd64: 'published' })
+    const metadata = await upstream.release(query(['linux_amd64'], { extend: false }), request())
+    expect(kinds(metadata)).toEqual({ linux_amd64: 'published' })
     expect(client.count(documentUrl('openbsd_amd64'))).toBe(0)
   })
 
-  test('are requested although another platform hangs, but only until the patience ends', async () => {
+  test('platforms listed only in SHA256SUMS are requested while another hangs, until the soft deadline', async () => {
     const { client, upstream } = setUp()
-    const patience = new AbortController()
+    const softDeadline = new AbortController()
     publish(client, ['linux_amd64', 'openbsd_amd64'])
     publishSums(client, ['linux_amd64', 'openbsd_amd64', 'solaris_amd64'])
     client.on(documentUrl('darwin_arm64'), hang)
     client.on(documentUrl('solaris_amd64'), hang)
-    const asked = query(['darwin_arm64', 'linux_amd64'], { patience: patience.signal })
-    const claim = upstream.release(asked, request())
+    const requested = query(['darwin_arm64', 'linux_amd64'], { patience: softDeadline.signal })
+    const metadata = upstream.release(requested, request())
     await expect.poll(() => client.count(documentUrl('openbsd_amd64'))).toBe(1)
     await expect.poll(() => client.inFlight).toBe(2)
-    patience.abort()
-    expect(codes(await claim)).toEqual({ darwin_arm64: 'UPSTREAM_TIMEOUT', solaris_amd64: 'UPSTREAM_TIMEOUT' })
-    expect(kinds(await claim)).toMatchObject({ linux_amd64: 'published', openbsd_amd64: 'published' })
+    softDeadline.abort()
+    expect(codes(await metadata)).toEqual({ darwin_arm64: 'UPSTREAM_TIMEOUT', solaris_amd64: 'UPSTREAM_TIMEOUT' })
+    expect(kinds(await metadata)).toMatchObject({ linux_amd64: 'published', openbsd_amd64: 'published' })
   })
 
-  test('are bounded to 64 in all, whatever the sums or the list say', async () => {
+  test('at most 64 platforms are requested, however many SHA256SUMS or the version list has', async () => {
     const names = Array.from({ length: 200 }, (_, i) => `linux_a${i}`)
     const extra = setUp()
     publish(extra.client, ['linux_amd64', ...names])
     publishSums(extra.client, names)
-    const claim = await extra.upstream.release(query(['linux_amd64']), request())
-    expect(claim.platforms).toHaveLength(64)
+    const metadata = await extra.upstream.release(query(['linux_amd64']), request())
+    expect(metadata.platforms).toHaveLength(64)
 
     const listed = setUp()
     publish(listed.client, names)
@@ -394,37 +397,37 @@ describe('platforms that only SHA256SUMS names', () => {
     expect(Object.values(codes(large))).toEqual(Array.from({ length: 136 }, () => 'UPSTREAM_INVALID'))
   })
 
-  test('a list without platforms: the usual ones are tried, the sums name the rest, a 404 is not reported', async () => {
+  test('if no platforms are listed, the common ones and those in SHA256SUMS are tried, and 404s are ignored', async () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64', 'darwin_arm64', 'solaris_amd64'])
     client.on(documentUrl('windows_386'), { status: 403, body: '' })
     publishSums(client, ['linux_amd64', 'darwin_arm64', 'solaris_amd64'])
-    const claim = await upstream.release(query([]), request())
-    expect(kinds(claim)).toEqual({
+    const metadata = await upstream.release(query([]), request())
+    expect(kinds(metadata)).toEqual({
       ...{ linux_amd64: 'published', darwin_arm64: 'published', solaris_amd64: 'published' },
       windows_386: 'failed',
     })
-    for (const name of FOURTEEN) expect(client.count(documentUrl(name))).toBe(1)
+    for (const name of COMMON_PLATFORMS) expect(client.count(documentUrl(name))).toBe(1)
   })
 })
 
-describe('patience', () => {
-  test('ends with the first complete platform; the rest is UPSTREAM_TIMEOUT and its requests are aborted', async () => {
+describe('deadlines for release metadata', () => {
+  test('after the soft deadline, the first complete platform ends the fetch, and the others time out', async () => {
     const { client, upstream } = setUp()
-    const patience = new AbortController()
+    const softDeadline = new AbortController()
     const slowSums = Promise.withResolvers<{ body: string }>()
     publish(client, ['linux_amd64'])
     client.on(documentUrl('darwin_arm64'), hang)
     client.on(SUMS, () => slowSums.promise)
     client.on(SIGNATURE, { body: 'sig' })
-    const asked = query(['darwin_arm64', 'linux_amd64'], { patience: patience.signal })
-    const claim = upstream.release(asked, request())
+    const requested = query(['darwin_arm64', 'linux_amd64'], { patience: softDeadline.signal })
+    const metadata = upstream.release(requested, request())
     await expect.poll(() => client.count(SIGNATURE)).toBe(1)
     await expect.poll(() => client.inFlight).toBe(2)
-    patience.abort()
+    softDeadline.abort()
     slowSums.resolve({ body: 'sums' })
 
-    const { platforms, checksums } = await claim
+    const { platforms, checksums } = await metadata
     expect(platforms).toMatchObject([
       { kind: 'failed', error: { code: 'UPSTREAM_TIMEOUT', fields: { upstreamUrl: documentUrl('darwin_arm64') } } },
       { kind: 'published' },
@@ -433,34 +436,34 @@ describe('patience', () => {
     expect(client.inFlight).toBe(0)
   })
 
-  test('turns any error of an aborted request into UPSTREAM_TIMEOUT', async () => {
+  test('any error of an aborted platform request becomes UPSTREAM_TIMEOUT', async () => {
     const { client, upstream } = setUp()
     client.on(documentUrl('linux_amd64'), async ({ signal }) => {
       await sleep(60_000, undefined, { signal }) // rejects with an AbortError
       return { body: '' }
     })
-    const claim = await upstream.release(query(['linux_amd64']), request(AbortSignal.timeout(20)))
-    expect(codes(claim)).toEqual({ linux_amd64: 'UPSTREAM_TIMEOUT' })
+    const metadata = await upstream.release(query(['linux_amd64']), request(AbortSignal.timeout(20)))
+    expect(codes(metadata)).toEqual({ linux_amd64: 'UPSTREAM_TIMEOUT' })
   })
 
-  test('does not outlast the request itself', async () => {
+  test("the request's own timeout ends a hanging platform before the soft deadline", async () => {
     const { client, upstream } = setUp()
     client.on(documentUrl('linux_amd64'), hang)
-    const claim = await upstream.release(query(['linux_amd64']), request(AbortSignal.timeout(20)))
-    expect(codes(claim)).toEqual({ linux_amd64: 'UPSTREAM_TIMEOUT' })
+    const metadata = await upstream.release(query(['linux_amd64']), request(AbortSignal.timeout(20)))
+    expect(codes(metadata)).toEqual({ linux_amd64: 'UPSTREAM_TIMEOUT' })
   })
 
-  test('an internal error is not reported as an answer of the origin', async () => {
+  test("an internal error is thrown instead of reported as the origin's failure", async () => {
     const { client, upstream } = setUp()
     client.on(documentUrl('linux_amd64'), () => Promise.reject(new TypeError('a bug')))
     await expect(upstream.release(query(['linux_amd64']), request())).rejects.toThrow(TypeError)
   })
 })
 
-test('an archive is opened under its limit, with hops and signal', async () => {
+test('an archive is requested with the size limit, hops and abort signal', async () => {
   const { client, upstream } = setUp()
-  const asked = request()
-  const stream = await upstream.openArchive({ archiveUrl: `${FILES}/x.zip?sig=1` }, asked)
+  const requested = request()
+  const stream = await upstream.openArchive({ archiveUrl: `${FILES}/x.zip?sig=1` }, requested)
   expect(stream.size).toBe(3)
-  expect(client.archives).toEqual([{ url: `${FILES}/x.zip?sig=1`, ...asked, maxBytes: 1000 }])
+  expect(client.archives).toEqual([{ url: `${FILES}/x.zip?sig=1`, ...requested, maxBytes: 1000 }])
 })

@@ -22,8 +22,8 @@ function open(name: ProgramName, files: Record<string, string | Buffer | object>
   }
 }
 
-describe("the makers' lists", () => {
-  test('are a page, a JSON document, and the signed releases among git tags', async () => {
+describe("the vendors' version lists", () => {
+  test("versions come from an HTML page (Terraform), JSON (OpenTofu) or signed releases' git tags (Terragrunt)", async () => {
     const page = '<a href="../">../</a><a href="/terraform/1.10.0-rc1/">x</a><a href="/terraform/1.9.8/">x</a>'
     expect(await open('terraform', { 'https://releases.hashicorp.com/terraform/': page }).versions()).toEqual([
       '1.9.8',
@@ -37,7 +37,7 @@ describe("the makers' lists", () => {
     expect(await open('terragrunt', { [url]: refs }).versions()).toEqual(['0.98.0', '1.0.6'])
   })
 
-  test('get the login for git only at a git endpoint, and do without it if it is rejected', async () => {
+  test('the git login is sent only to a git endpoint, and the list is fetched anonymously if it is rejected', async () => {
     const gitLogin = { user: 'x-access-token', password: 'expired' }
     const client = new MemoryOriginClient()
       .on(MAKERS_LISTS.terragrunt.url, ({ login }) => ({ status: login ? 401 : 200, body: 'a refs/tags/v1.0.6\n' }))
@@ -52,15 +52,15 @@ describe("the makers' lists", () => {
     expect(client.requests.map(({ login }) => login)).toEqual([gitLogin, undefined, undefined])
   })
 
-  test('count as an outage if they are missing or empty, so that the cached list stays', async () => {
+  test('a missing or empty version list is an upstream error, so that the cached list stays in use', async () => {
     await expect(open('terraform', {}).versions()).rejects.toMatchObject({ code: 'UPSTREAM_STATUS' })
     const portal = open('terraform', { 'https://releases.hashicorp.com/terraform/': '<h1>Sign in</h1>' })
     await expect(portal.versions()).rejects.toMatchObject({ code: 'UPSTREAM_INVALID' })
   })
 })
 
-describe('a release', () => {
-  test.runIf(hasVectors)("of old Terraform is verified by HashiCorp's second signature", async () => {
+describe('program releases', () => {
+  test.runIf(hasVectors)("an old Terraform release is verified with HashiCorp's reissued signature", async () => {
     const name = 'terraform_0.13.1_SHA256SUMS'
     const url = `https://releases.hashicorp.com/terraform/0.13.1/${name}`
     const read = (suffix: string) => readVector(`signatures/terraform_0.13.1/${name}${suffix}`)
@@ -70,26 +70,33 @@ describe('a release', () => {
       [`${url}.72D7468F.sig`]: read('.72D7468F.sig'),
     }
     const keys = await readProgramKeys(PROGRAMS.terraform, undefined, '')
-    const claim = bindClaim(await open('terraform', files).release('0.13.1'), PROGRAMS.terraform, '0.13.1', keys)
+    const release = bindClaim(await open('terraform', files).release('0.13.1'), PROGRAMS.terraform, '0.13.1', keys)
     const rules = { signatures: 'required', expiredKeys: 'accept', everSigned: false } as const
-    const { packages, refused } = await authenticateRelease(claim, rules, new Date())
+    const { packages, refused } = await authenticateRelease(release, rules, new Date())
     expect(refused).toEqual([])
     expect(packages.map(({ published }) => published.archiveUrl)).toContain(
       'https://releases.hashicorp.com/terraform/0.13.1/terraform_0.13.1_linux_amd64.zip',
     )
     // An import could claim this.
-    const relabeled = await authenticateRelease(bindClaim(claim, PROGRAMS.terraform, '1.9.8', keys), rules, new Date())
+    const relabeled = await authenticateRelease(
+      bindClaim(release, PROGRAMS.terraform, '1.9.8', keys),
+      rules,
+      new Date(),
+    )
     expect([relabeled.packages, relabeled.refused[0]?.error.code]).toEqual([[], 'CHECKSUM_MISSING'])
   })
 
-  test.runIf(hasVectors)('of OpenTofu has its zips as platforms, and none of its Linux packages', async () => {
-    const url = 'https://github.com/opentofu/opentofu/releases/download/v1.6.0/tofu_1.6.0_SHA256SUMS'
-    const sums = readVector('signatures/tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS')
-    const { platforms } = await open('tofu', { [url]: sums, [`${url}.gpgsig`]: 'x' }).release('1.6.0')
-    expect(platforms).toHaveLength(sums.toString().split('.zip').length - 1)
-  })
+  test.runIf(hasVectors)(
+    'only the zips of an OpenTofu release count as platforms, not its Linux packages',
+    async () => {
+      const url = 'https://github.com/opentofu/opentofu/releases/download/v1.6.0/tofu_1.6.0_SHA256SUMS'
+      const sums = readVector('signatures/tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS')
+      const { platforms } = await open('tofu', { [url]: sums, [`${url}.gpgsig`]: 'x' }).release('1.6.0')
+      expect(platforms).toHaveLength(sums.toString().split('.zip').length - 1)
+    },
+  )
 
-  test('of Terragrunt without a signature is rejected, with the first version that has one', async () => {
+  test('an unsigned Terragrunt release is rejected, and the error names the first signed version', async () => {
     const url = 'https://github.com/gruntwork-io/terragrunt/releases/download/v0.80.0/SHA256SUMS'
     const site = open('terragrunt', { [url]: `${'a'.repeat(64)}  terragrunt_linux_amd64\n` })
     await expect(site.release('0.80.0')).rejects.toThrow(/has no OpenPGP signature.*signed since 0\.98\.0/)

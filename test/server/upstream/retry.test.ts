@@ -6,8 +6,8 @@ import { Retries, type RetryOptions } from '../../../src/server/upstream/retry.t
 import { failureOf } from './origin-fixture.ts'
 
 const url = new URL('https://registry.test.example/provider.zip')
-const place = { host: url.host, upstreamUrl: url.href }
-const unreachable = new MirrorError('UPSTREAM_UNREACHABLE', 'connection refused', place)
+const fields = { host: url.host, upstreamUrl: url.href }
+const unreachable = new MirrorError('UPSTREAM_UNREACHABLE', 'connection refused', fields)
 
 afterEach(() => {
   vi.restoreAllMocks()
@@ -46,7 +46,7 @@ test.each([
   expect(attempt).toHaveBeenCalledTimes(attempts)
 })
 
-test('the signal ends the wait for an upstream that is away', async () => {
+test('the abort signal ends the retries for an unreachable upstream', async () => {
   const stop = new AbortController()
   const stopping = new MirrorError('SHUTTING_DOWN', 'stopping', {})
   const attempt = createFailingAttempts()

@@ -9,7 +9,7 @@ import { documentRequest, failureOf, origin, startClient, startServer, testAutho
 
 const url = `https://${origin}/doc`
 
-test('a private authority fails by default, and the error says certificate, host and caFile', async () => {
+test('a private CA is untrusted by default, and the error names the host and the caFile setting', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(server, { ca: [] })
   const error = await failureOf(client.fetchDocument(documentRequest(url)))
@@ -21,30 +21,30 @@ test('a private authority fails by default, and the error says certificate, host
   expect(client.observed.retried).toEqual([])
 })
 
-test('a named authority is added to the others and does not replace them', async () => {
-  const publicAuthority = await createTestAuthority()
+test("a host's own CA is trusted alongside the other CAs, and only for that host", async () => {
+  const publicCa = await createTestAuthority()
   await using inner = await startServer((_request, response) => response.end('{}'))
-  await using outer = await startServer((_request, response) => response.end('{}'), { authority: publicAuthority })
+  await using outer = await startServer((_request, response) => response.end('{}'), { authority: publicCa })
   await using client = await startClient(undefined, {
     allowPrivateAddresses: true,
-    ca: [publicAuthority.caPem],
+    ca: [publicCa.caPem],
     hosts: new Map([[`localhost:${inner.port}`, { ca: (await testAuthority()).caPem }]]),
   })
   for (const { port } of [inner, outer]) {
     expect((await client.fetchDocument(documentRequest(`https://localhost:${port}/`))).status).toBe(200)
   }
-  // The authority of one host does not apply to other names of the same server.
+  // The CA of one host does not apply to other names of the same server.
   const error = await failureOf(client.fetchDocument(documentRequest(`https://127.0.0.1:${inner.port}/`)))
   expect(error.code).toBe('UPSTREAM_TLS')
 })
 
-test.each(['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE'])('the authorities of %s are trusted', async (variable) => {
+test.each(['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE'])('the CAs in %s are trusted', async (variable) => {
   // Node.js reads the variables once, so this needs a process of its own.
-  const publicAuthority = await createTestAuthority()
-  await using server = await startServer((_request, response) => response.end('{}'), { authority: publicAuthority })
-  await using folder = await mkdtempDisposable(join(tmpdir(), 'roots-'))
-  const pem = join(folder.path, 'public.pem')
-  await writeFile(pem, publicAuthority.caPem)
+  const publicCa = await createTestAuthority()
+  await using server = await startServer((_request, response) => response.end('{}'), { authority: publicCa })
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'roots-'))
+  const pem = join(directory.path, 'public.pem')
+  await writeFile(pem, publicCa.caPem)
   const script = `
     const { startClient, documentRequest } = await import(${JSON.stringify(new URL('origin-fixture.ts', import.meta.url).href)})
     const client = await startClient(undefined, { allowPrivateAddresses: true })

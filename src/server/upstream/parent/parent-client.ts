@@ -16,7 +16,7 @@ const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
 /**
  * The client that all origins of a sidecar share. It sends the current token, and distinguishes the parent's own
  * responses from those of a reverse proxy whose parent is down. Metadata requests throw `PARENT_DENIED` for a 401 or
- * 403. Version list requests throw the parent's error for a 404. See `isFromParent`.
+ * 403. Version list requests throw the parent's error for a 404. See `isRejectedByParent`.
  */
 export class ParentClient implements OriginClient, Parent {
   readonly host: string

@@ -33,7 +33,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 
   async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions> {
-    const response = await this.#ask(address, 'versions', request, VERSIONS_LIMITS)
+    const response = await this.#fetch(address, 'versions', request, VERSIONS_LIMITS)
     const name = formatModuleAddress(address)
     if (response.status === 404) throw notFound(address, response)
     if (response.status !== 200) throw statusError(response, `the list of versions of ${name} returned status`)
@@ -44,7 +44,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 
   async details(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
-    const response = await this.#ask(address, encodeURIComponent(spelling), request, {
+    const response = await this.#fetch(address, encodeURIComponent(spelling), request, {
       ...VERSIONS_LIMITS,
       outlineDepth: 1,
     })
@@ -58,12 +58,12 @@ export class RegistryModuleUpstream implements ModuleUpstream {
 
   async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation> {
     let path = `${encodeURIComponent(spelling)}/download`
-    let response = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+    let response = await this.#fetch(address, path, request, DOWNLOAD_LIMITS)
     // Clients request the canonical version, unescaped. Some registries list `v1.0` but know only that path.
     const clientPath = `${parseModuleVersion(spelling) ?? encodeURIComponent(spelling)}/download`
     if (response.status === 404 && clientPath !== path) {
       path = clientPath
-      response = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+      response = await this.#fetch(address, path, request, DOWNLOAD_LIMITS)
     }
     const { status, terraformGet: header, body } = response
     const name = formatModuleAddress(address)
@@ -84,7 +84,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     return this.#options.sources.currentCommit(source, request)
   }
 
-  async #ask(
+  async #fetch(
     address: ModuleAddress,
     path: string,
     request: UpstreamRequest,

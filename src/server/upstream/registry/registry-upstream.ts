@@ -23,12 +23,12 @@ export interface RegistryUpstreamOptions {
   readonly maxArchiveBytes: number
 }
 
-const MAX_DOCUMENT_BYTES = 5_000_000
+const MAX_METADATA_BYTES = 5_000_000
 
 /** An origin that speaks the provider registry protocol. */
 export class RegistryUpstream implements ProviderUpstream {
   readonly #options: RegistryUpstreamOptions
-  readonly #forecast = new ChecksumsForecast()
+  readonly #predictor = new ChecksumsForecast()
 
   constructor(options: RegistryUpstreamOptions) {
     this.#options = options
@@ -62,7 +62,7 @@ export class RegistryUpstream implements ProviderUpstream {
     const { client, discovery } = this.#options
     const { url } = await discovery.serviceBase('providers.v1', request)
     const base = providerBase(query.address, url)
-    return await fetchRelease(query, { client, base, request, forecast: this.#forecast })
+    return await fetchRelease(query, { client, base, request, forecast: this.#predictor })
   }
 
   openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream> {
@@ -74,7 +74,7 @@ export class RegistryUpstream implements ProviderUpstream {
     })
   }
 
-  /** Fetches a document by its path below `NAMESPACE/TYPE/`. */
+  /** Fetches metadata by its path below `NAMESPACE/TYPE/`. */
   async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentResponse> {
     return await askProviderService(this.#options, request, (service, signal) =>
       this.#options.client.fetchDocument({
@@ -82,7 +82,7 @@ export class RegistryUpstream implements ProviderUpstream {
         signal,
         hops: request.hops,
         memory: request.memory,
-        maxBytes: MAX_DOCUMENT_BYTES,
+        maxBytes: MAX_METADATA_BYTES,
         trusted: true,
       }),
     )

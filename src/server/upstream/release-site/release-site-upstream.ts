@@ -29,21 +29,27 @@ import { MAKERS_LISTS, type VersionSource } from './version-sources.ts'
 
 const MAX_LIST_BYTES = 16_000_000
 const MAX_FILE_BYTES = 256_000
-/** Before this version, `.sig` may be by a key that HashiCorp has revoked. It signed those releases again, under another name. */
+/**
+ * Before this version, `.sig` may be from a key that HashiCorp has revoked. HashiCorp signed those releases again,
+ * under another file name.
+ */
 const FIRST_WITH_CURRENT_KEY = assertVersion('0.15.1')
 
 export interface ReleaseSiteOptions {
   readonly program: Program
-  /** Replaces the maker's site. It must have the same files, and a page that links to the versions. Ends with `/`. */
+  /** Replaces the vendor's site. It must have the same files, and a page that links to the versions. Ends with `/`. */
   readonly url: string | undefined
   /** Belongs to the caller, who closes it. */
   readonly client: OriginClient
-  /** For a list of versions from git at the maker's host, which allows anonymous clients far fewer requests. */
+  /** Used if the version list comes from the vendor's git host, which allows anonymous clients far fewer requests. */
   readonly gitLogin?: BasicLogin | undefined
   readonly maxArchiveBytes: number
 }
 
-/** The origin of one program: a site with a directory for each version. It names no keys, because the mirror has its own. */
+/**
+ * The origin of one program: a site with a directory for each version. It supplies no signing keys, because the mirror
+ * has its own.
+ */
 export class ReleaseSiteUpstream implements ProviderUpstream {
   readonly #options: ReleaseSiteOptions
 
@@ -76,7 +82,10 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return Object.fromEntries((await Promise.all(files)).flat())
   }
 
-  /** Claims every platform in SHA256SUMS, whichever were requested. @throws MirrorError also `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING` */
+  /**
+   * Returns every platform in SHA256SUMS, whichever were requested.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING`, `UPSTREAM_*`
+   */
   async release({ spelling: version }: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
     const { program } = this.#options
     const name = `${program.name} ${version}`
@@ -134,13 +143,13 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
   }
 
   async #fetchSignature(version: string, request: UpstreamRequest) {
-    const [usual, again] = this.#options.program.signatureSuffixes
+    const [usual, reissued] = this.#options.program.signatureSuffixes
     const fetch = async (suffix: string) => {
       const signatureUrl = this.#sumsUrl(version) + suffix
       return { signatureUrl, signature: await this.#fetch(signatureUrl, request) }
     }
-    const isOld = again !== undefined && compareVersions(assertVersion(version), FIRST_WITH_CURRENT_KEY) < 0
-    const first = isOld ? await fetch(again) : undefined
+    const isOld = reissued !== undefined && compareVersions(assertVersion(version), FIRST_WITH_CURRENT_KEY) < 0
+    const first = isOld ? await fetch(reissued) : undefined
     return first?.signature.status === 200 ? first : await fetch(usual)
   }
 

@@ -8,7 +8,7 @@ import {
 } from '../../../terraform/protocol/programs.ts'
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 
-/** A document that lists the versions of a program. */
+/** The URL that lists the versions of a program, and how to parse its response. */
 export interface VersionSource {
   readonly url: string
   readonly isGit?: true

@@ -41,7 +41,7 @@ export interface BareCopiesParts {
   readonly workspaces: Workspaces
   /** The size limit of a bundle. */
   readonly maxBytes: Reloadable<number>
-  /** Git under the rules of a host. */
+  /** The fetcher that applies a host's connection rules. */
   readonly repositoriesOf: (host: string) => GitRepositories
   /** The URL below which a host has its repositories, and which commits may be requested from it. */
   readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
@@ -85,12 +85,12 @@ export class BareCopies implements RepositoryCopies {
   async touch(address: RepositoryAddress): Promise<StoredCopy | undefined> {
     if (!(await this.has(address))) return undefined
     const now = new Date()
-    await utimes(join(this.#directoryOf(address), 'HEAD'), now, now)
+    await utimes(join(this.#getDirectory(address), 'HEAD'), now, now)
     return await this.#describe(address)
   }
 
   async delete(address: RepositoryAddress): Promise<void> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
     this.#responses.forget(copy)
@@ -98,7 +98,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async has(address: RepositoryAddress): Promise<boolean> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     if ((await inodeOf(join(copy, 'HEAD'))) === undefined) return false
     if (!this.#completed.has(copy)) {
       // Not recursive, which would bring back a copy that was just deleted.
@@ -112,7 +112,7 @@ export class BareCopies implements RepositoryCopies {
     const { repositoriesOf, settingsOf, mayFollow, pinnedOf } = this.#parts
     const { base, ...rules } = settingsOf(address.host)
     const { wanted = [], signal } = options
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     const lost = this.#lost.get(copy) ?? new Set()
     this.#lost.set(copy, lost, { noUpdateTTL: true })
     return await repositoriesOf(address.host)
@@ -126,13 +126,17 @@ export class BareCopies implements RepositoryCopies {
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
         const remote = { git, url, lost, refs: parseRefs(listing), pinned: pinnedOf(address) }
-        const updated = await this.#follow(address, remote, options)
+        const updated = await this.#cloneOrUpdate(address, remote, options)
         await writeRefsDate(copy, seenAt)
         if (wanted.length === 0) return updated
-        return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), ...rules })
+        return await this.#addOffBranchCommits(updated, remote, copy, {
+          wanted,
+          listed: parseOtherRefs(listing),
+          ...rules,
+        })
       })
       .catch(explainAbsence)
-      .finally(() => this.#responses.forget(this.#directoryOf(address)))
+      .finally(() => this.#responses.forget(this.#getDirectory(address)))
   }
 
   async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
@@ -148,16 +152,16 @@ export class BareCopies implements RepositoryCopies {
     await using workspace = await workspaces.create()
     return await withBundleErrors(workspace, 'import', async () => {
       const unpacked = await unpackBundle(localGit(workspace.path, options.signal), bundle)
-      const copy = this.#directoryOf(address)
+      const copy = this.#getDirectory(address)
       const isOlder = await isOlderThanCopy(bundle.seenAt, copy)
       // This is the only way to repair a copy of a sealed mirror.
       const isIntact = await this.isIntact(address, options)
       const merged = isIntact ? await withNewerRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
-      // A root may call any commit that clients could get so far.
+      // A root module may refer to any commit that clients could get so far.
       const served = merged ? objectsOf(merged.stored, 'commit').values() : []
       const remote = { ...unpacked, pinned: [...this.#parts.pinnedOf(address), ...served] }
       const updated = merged
-        ? { ...(await this.#follow(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
+        ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
         : await cloneCopy(remote, copy, options)
       const hasBundledRefs =
         isOlder === undefined
@@ -166,8 +170,8 @@ export class BareCopies implements RepositoryCopies {
       if (merged === undefined || hasBundledRefs) await writeRefsDate(copy, bundle.seenAt)
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
-      return await this.#addWanted(updated, remote, copy, wanted)
-    }).finally(() => this.#responses.forget(this.#directoryOf(address)))
+      return await this.#addOffBranchCommits(updated, remote, copy, wanted)
+    }).finally(() => this.#responses.forget(this.#getDirectory(address)))
   }
 
   async export(
@@ -180,7 +184,7 @@ export class BareCopies implements RepositoryCopies {
     const git = localGit(workspace.path, signal)
     const pinned = { own: [], all: [], ...refs, commits: this.#parts.pinnedOf(address) }
     const bundle = await withBundleErrors(workspace, 'export', () =>
-      createBundle(git, this.#directoryOf(address), pinned),
+      createBundle(git, this.#getDirectory(address), pinned),
     )
     if (bundle === undefined) return undefined
     const resources = opened.move()
@@ -188,52 +192,54 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     const listing = await listRefs(localGit(copy, signal), copy)
     return new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseKeptRefs(listing)])
   }
 
   head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     return readHead(localGit(copy, signal), copy)
   }
 
   resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<FoundRef | undefined> {
-    return resolveRef(this.#directoryOf(address), ref ?? 'HEAD', signal)
+    return resolveRef(this.#getDirectory(address), ref ?? 'HEAD', signal)
   }
 
   findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     return findObjects(localGit(copy, signal), copy, commits)
   }
 
   async diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]> {
-    const cwd = this.#directoryOf(address)
+    const cwd = this.#getDirectory(address)
     const names = await localGit(cwd, signal).run(['diff-tree', '-r', '-z', '--name-only', ...commits], { cwd })
     return names.split('\0').slice(0, -1)
   }
 
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree> {
-    return openCommitTree(this.#directoryOf(address), commit, signal)
+    return openCommitTree(this.#getDirectory(address), commit, signal)
   }
 
   async isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean> {
-    return (await this.has(address)) && (await hasAllObjects(this.#directoryOf(address), options))
+    return (await this.has(address)) && (await hasAllObjects(this.#getDirectory(address), options))
   }
 
   async tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     const inode = await inodeOf(copy)
     if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
     else if (!this.#parts.keepsDamaged(address.host)) await dropCopy(copy, inode)
   }
 
   async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
-    return await this.#responses.answer(this.#directoryOf(address), request, () => this.#askGit(address, request))
+    return await this.#responses.answer(this.#getDirectory(address), request, () =>
+      this.#runUploadPack(address, request),
+    )
   }
 
-  async #askGit(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {
-    const copy = this.#directoryOf(address)
+  async #runUploadPack(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {
+    const copy = this.#getDirectory(address)
     const inode = await inodeOf(copy)
     return await answerUploadPack(copy, request, async () => {
       const { shutdown: signal, keepsDamaged } = this.#parts
@@ -243,8 +249,8 @@ export class BareCopies implements RepositoryCopies {
     })
   }
 
-  async #follow(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
-    const copy = this.#directoryOf(address)
+  async #cloneOrUpdate(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
+    const copy = this.#getDirectory(address)
     if (!(await this.has(address))) return await cloneCopy(remote, copy, options)
     await this.#cleanup.removeLeftovers(copy)
     try {
@@ -258,7 +264,7 @@ export class BareCopies implements RepositoryCopies {
     }
   }
 
-  async #addWanted(updated: UpdatedCopy, remote: Remote, copy: string, wanted: Wanted): Promise<UpdatedCopy> {
+  async #addOffBranchCommits(updated: UpdatedCopy, remote: Remote, copy: string, wanted: Wanted): Promise<UpdatedCopy> {
     try {
       return (await fetchWanted(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
     } finally {
@@ -267,13 +273,13 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async #describe(address: RepositoryAddress): Promise<StoredCopy> {
-    const copy = this.#directoryOf(address)
+    const copy = this.#getDirectory(address)
     const { mtimeMs } = await stat(join(copy, 'HEAD'))
     const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
     return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
   }
 
-  #directoryOf({ host, path }: RepositoryAddress): string {
+  #getDirectory({ host, path }: RepositoryAddress): string {
     return join(this.#parts.directory, host.replace(':', '_'), `${path}.git`)
   }
 }

@@ -65,9 +65,9 @@ async function initRepository(git: ConnectedGit, sampleId: string | undefined): 
 }
 
 /**
- * Unpacks a bundle into a repository in the directory of `git`. A copy fetches from that repository, because git 2.39, for example,
- * does not check the objects that it takes directly from a bundle.
- * @throws GitFailed; MirrorError `CHECKSUM_MISMATCH`; what reading the bundle throws
+ * Unpacks a bundle into a repository in `git.directory`. The copy then fetches from that repository, because git (2.39,
+ * for example) does not check the objects that it takes directly from a bundle.
+ * @throws GitFailed, MirrorError `CHECKSUM_MISMATCH`, or the errors of reading the bundle
  */
 export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): Promise<UnpackedBundle> {
   const { digest: expected, head } = bundle
@@ -94,8 +94,8 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
 }
 
 /**
- * The refs of a bundle, together with those that only the copy has or that are newer there. If `isOlder` is not known, a ref
- * of the copy is newer if it descends from that of the bundle, which misjudges rollbacks and rebases.
+ * The bundle's refs, merged with the refs that exist only in the copy or are newer there. If `isOlder` is unknown, the
+ * copy's ref counts as newer if it descends from the bundle's, which is wrong for rollbacks and rebases.
  * @throws GitFailed
  */
 export async function withNewerRefs(

@@ -8,7 +8,7 @@ import { localEnvironment } from './local-git.ts'
 /** Only the names are kept in memory, so sizes do not matter. */
 const LIMITS: ModuleLimits = { files: 200_000, downloadBytes: Infinity, unpackedBytes: Infinity }
 
-/** As `RepositoryCopies.open`, for the repository in a directory. */
+/** Implements `GitRepositoryStore.open` for the repository in a directory. */
 export async function openCommitTree(copy: string, commit: string, signal: AbortSignal): Promise<CommitTree> {
   await using opened = new AsyncDisposableStack()
   const objects = opened.use(new GitObjects({ gitDir: copy, env: localEnvironment(), signal }))

@@ -4,15 +4,15 @@ import { GitFailed } from '../git/git-command.ts'
 import { localGit } from './local-git.ts'
 
 const MANY_PACKS = 20
-/** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
+/** Files that exist only while git runs: locks, unfinished packs and objects, the next ref list, `.keep` markers. */
 const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
 
 /** Keeps the number of files in bare repositories low. */
 export class CopyCleanup {
-  /** Copies whose packs are being joined, so that their temporary files are no leftovers. */
+  /** Copies that are being repacked. Their temporary files are not leftovers. */
   readonly #repacking = new Set<string>()
 
-  /** Joins the packs of a copy that has many. */
+  /** Repacks a copy if it has many packs. */
   async repack(cwd: string, signal: AbortSignal): Promise<void> {
     const packs = (await readdir(join(cwd, 'objects/pack'))).filter((name) => name.endsWith('.pack'))
     if (packs.length < MANY_PACKS) return
@@ -30,10 +30,7 @@ export class CopyCleanup {
     }
   }
 
-  /**
-   * A git that failed or was killed leaves unfinished packs, which fill the disk, and lock files, which would stop every
-   * later one.
-   */
+  /** A failed or killed git leaves unfinished packs, which fill the disk, and lock files, which block later runs. */
   async removeLeftovers(copy: string): Promise<void> {
     if (this.#repacking.has(copy)) return
     const files = await readdir(copy, { recursive: true })

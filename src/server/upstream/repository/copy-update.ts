@@ -26,8 +26,8 @@ interface Changes {
 }
 
 /** Redirects were followed when the refs were listed. */
-const STAY = ['-c', 'http.followRedirects=false'] as const
-/** What git and Gerrit say of a commit that a host does not have, or does not hand out by its id. */
+const NO_REDIRECTS = ['-c', 'http.followRedirects=false'] as const
+/** The errors of git and Gerrit for a commit that a host does not have, or does not serve by its id. */
 const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want \S+ not valid/
 
 /** Clones into a temporary directory, which is renamed to `copy` when it is complete. @throws GitFailed */
@@ -35,14 +35,14 @@ export async function cloneCopy(remote: Remote, copy: string, options: UpdateOpt
   const { git, url } = remote
   const cwd = join(git.directory, 'copy')
   // `clone` writes all refs into one file. `fetch` would write a file for each.
-  await git.run([...STAY, 'clone', '--quiet', '--bare', '--template=', '--', url.href, cwd])
-  await forgetOrigin(cwd)
+  await git.run([...NO_REDIRECTS, 'clone', '--quiet', '--bare', '--template=', '--', url.href, cwd])
+  await removeOriginRemote(cwd)
   const refs = await readRefs(git, cwd)
   const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
   // The bitmap only makes responses faster.
   await git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }).catch(() => options.signal.throwIfAborted())
   await mkdir(dirname(copy), { recursive: true })
-  // What is there is not a complete copy.
+  // Anything already at this path is not a complete copy.
   await rm(copy, { recursive: true, force: true })
   await rename(cwd, copy)
   return { ...updated, isChanged: true, followed: [] }
@@ -53,8 +53,8 @@ export async function updateCopy(remote: Remote, cwd: string, options: UpdateOpt
   return await updateFrom(await readRefs(remote.git, cwd), remote, cwd, options)
 }
 
-/** Not by `git config`, which would be one more program that the first client waits for. */
-async function forgetOrigin(clone: string): Promise<void> {
+/** Edits the file directly, because `git config` would be one more process for the first client to wait for. */
+async function removeOriginRemote(clone: string): Promise<void> {
   const file = join(clone, 'config')
   await writeFile(file, (await readFile(file, 'utf8')).replace(/^\[remote "origin"\]\n(?:\t.*\n)*/m, ''))
 }
@@ -80,7 +80,7 @@ async function updateFrom(before: Refs, remote: Remote, cwd: string, options: Up
   return { isChanged, releases: releasesOf(after), moved, overruled, followed, lacksPinned: changes.lacksPinned }
 }
 
-/** Adds a tag for each pinned commit that no other ref leads to after the changes. Fetches those that the copy lacks. */
+/** Tags each pinned commit that the changes would make unreachable. Fetches pinned commits that the copy lacks. */
 async function keepPinned(
   before: Refs,
   remote: Remote,
@@ -101,7 +101,7 @@ async function keepPinned(
   }
 }
 
-/** Recorded commits win over those of the copy, and those over the offered ones. */
+/** The precedence is: recorded commits, then the copy's commits, then the remote's. */
 function proposeReleases(cached: Refs, offered: Refs, { releases, accepted }: UpdateOptions): ReleaseTags {
   const collides = collidesWith(releases)
   const possible = (refs: Refs) => [...releasesOf(refs)].filter(([tag]) => !collides(tag))
@@ -128,7 +128,7 @@ export function isMissingCommit(error: unknown): boolean {
 export async function fetchObjects({ git, url }: Remote, cwd: string, ids: ReadonlySet<string>): Promise<void> {
   if (ids.size === 0) return
   const options = ['--quiet', '--no-tags', '--no-write-fetch-head', '--stdin']
-  await git.run([...STAY, 'fetch', ...options, '--', url.href], { cwd, input: [...ids].join('\n') })
+  await git.run([...NO_REDIRECTS, 'fetch', ...options, '--', url.href], { cwd, input: [...ids].join('\n') })
 }
 
 /** Finds the first commits of tags in the copy, or fetches them by their ids. `restored` has the full names of refs. */

@@ -6,24 +6,24 @@ import { localGit, succeeds } from './local-git.ts'
 import { arePacksWhole } from './pack-check.ts'
 
 /** How often the packs of a copy in use are checked for damage. */
-const CHECK_MS = 60 * 60_000
+const CHECK_INTERVAL_MS = 60 * 60_000
 
 /** Limits how often bare repositories are checked for damage. */
 export class DamageChecks {
   /** When the packs of a copy were last checked, by the clock of this process. */
   readonly #checked = new LRUCache<string, number>({ max: 10_000 })
-  /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
+  /** Checks of copies that git reported as damaged. Clients can trigger them, so a pass is cached for a minute. */
   readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
 
   /** False without a check if the last one was recent. */
   async findsDamagedPacks(copy: string, signal: AbortSignal): Promise<boolean> {
     const checkedAt = this.#checked.get(copy)
-    if (checkedAt !== undefined && performance.now() - checkedAt <= CHECK_MS) return false
+    if (checkedAt !== undefined && performance.now() - checkedAt <= CHECK_INTERVAL_MS) return false
     this.#checked.set(copy, performance.now())
     return !(await arePacksWhole(copy, { signal }))
   }
 
-  /** Whether a copy that git called damaged really is. */
+  /** Whether a copy that git reported as damaged really is. */
   async confirmsDamage(copy: string, isIntact: () => Promise<boolean>): Promise<boolean> {
     const check = this.#suspected.get(copy) ?? isIntact()
     this.#suspected.set(copy, check, { noUpdateTTL: true })
@@ -40,7 +40,7 @@ export async function hasAllObjects(copy: string, options: CheckOptions): Promis
   return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
 }
 
-/** Drops a damaged copy, unless it was cloned again since it had this inode. Without its HEAD, a copy is not complete. */
+/** Marks a damaged copy as incomplete by deleting its HEAD, unless it was cloned again since it had this inode. */
 export async function dropCopy(copy: string, inode: number | undefined): Promise<void> {
   if ((await inodeOf(copy)) === inode) await rm(join(copy, 'HEAD'), { force: true })
 }

@@ -1,13 +1,16 @@
 import type { ConnectedGit } from '../git/git-session.ts'
 
-/** Clients clone a repository and then check out `?ref=COMMIT`, so they find only commits that a branch or tag leads to. */
+/**
+ * The tag that keeps a commit reachable. Clients clone a repository and then check out `?ref=COMMIT`, so they find only
+ * commits that a branch or tag leads to.
+ */
 export function keptTagOf(commit: string): string {
   return `terramirror-kept/${commit}`
 }
 
 /**
- * The tags, by their full names, that keep `commits` in clones of a repository whose refs point to `tips`. Skips commits
- * that the repository does not have.
+ * The tags, by full name, that are needed to keep `commits` in clones of a repository whose refs point to `tips`. Skips
+ * commits that the repository does not have.
  * @throws GitFailed
  */
 export async function findKeptTags(

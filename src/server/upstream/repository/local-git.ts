@@ -4,8 +4,11 @@ import { type ConnectedGit, createConnectedGit } from '../git/git-session.ts'
 import { gitUnavailable } from '../git/launcher/launcher.ts'
 import { KEPT_REFS, parseRefs, type Refs } from './refs.ts'
 
-/** What git says if the machine lacks memory, files or processes. Only for local runs: in others, it may quote a host or a client. */
-const SHORTAGE = /cannot allocate memory|out of memory|too many open files|resource temporarily unavailable/i
+/**
+ * Git's errors when the machine lacks memory, files or processes. Only for local runs, because in other runs git may be
+ * quoting a host or a client.
+ */
+const RESOURCE_SHORTAGE = /cannot allocate memory|out of memory|too many open files|resource temporarily unavailable/i
 
 const SETTINGS: Readonly<Record<string, string>> = {
   'core.hooksPath': '/dev/null',
@@ -60,14 +63,20 @@ export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> 
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)
 }
 
-/** Those of some objects that the repository in a directory has. @throws GitFailed */
+/**
+ * The subset of `ids` that the repository has.
+ * @throws GitFailed
+ */
 export async function findObjects(git: ConnectedGit, cwd: string, ids: readonly string[]): Promise<Set<string>> {
   if (ids.length === 0) return new Set()
   const found = await git.run(['cat-file', '--batch-check=%(objectname)'], { cwd, input: ids.join('\n') })
   return new Set(found.match(/^[0-9a-f]+$/gm))
 }
 
-/** Sets refs to objects, all or none. @throws GitFailed */
+/**
+ * Sets refs atomically.
+ * @throws GitFailed
+ */
 export async function writeRefs(git: ConnectedGit, cwd: string, refs: ReadonlyMap<string, string>): Promise<void> {
   const input = Array.from(refs, ([ref, id]) => `update ${ref}\0${id}\0\0`).join('')
   if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
@@ -80,7 +89,7 @@ export async function succeeds(run: Promise<unknown>): Promise<boolean> {
     return true
   } catch (error) {
     if (!(error instanceof GitFailed)) throw error
-    const [shortage] = SHORTAGE.exec(error.stderr) ?? []
+    const [shortage] = RESOURCE_SHORTAGE.exec(error.stderr) ?? []
     if (shortage !== undefined) throw gitUnavailable(shortage.toLowerCase(), error)
     return false
   }

@@ -46,14 +46,14 @@ export async function listOrigin(
     const other = new URL(url.href.endsWith('.git') ? url.href.slice(0, -'.git'.length) : `${url.href}.git`)
     return await listRemote(git, other).catch(() => Promise.reject(error))
   })
-  const now = addressAt(listed.url, { address, base })
-  const isRenamed = now.host !== address.host || now.path !== address.path
-  await onListed?.(isRenamed ? now : undefined)
-  if (!isRenamed || (now.host === address.host && mayFollow(address, now))) return listed
+  const current = addressAt(listed.url, { address, base })
+  const isRenamed = current.host !== address.host || current.path !== address.path
+  await onListed?.(isRenamed ? current : undefined)
+  if (!isRenamed || (current.host === address.host && mayFollow(address, current))) return listed
   // The new name may be a secret of another team.
   const reason = 'it was renamed, and `include` or a policy does not allow its new name'
-  const place = placeOf(url)
-  throw new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${place.upstreamUrl}: ${reason}`, { ...place, reason })
+  const fields = placeOf(url)
+  throw new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${fields.upstreamUrl}: ${reason}`, { ...fields, reason })
 }
 
 async function listRemote(git: ConnectedGit, url: URL): Promise<Listed> {
@@ -73,7 +73,10 @@ function addressAt(url: URL, { address, base }: { address: RepositoryAddress; ba
   return parseRepositoryAddress(url.host === root.host ? address.host : url.host, path)
 }
 
-/** For `catch`: a 404 of the origin is not an outage. @throws MirrorError `MODULE_NOT_FOUND`; any other error as it is */
+/**
+ * For `catch`, because a 404 from the origin is not an outage.
+ * @throws MirrorError `MODULE_NOT_FOUND`, or any other error unchanged
+ */
 export function explainAbsence(error: unknown): never {
   if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
   const { host, upstreamUrl, upstreamStatus } = error.fields

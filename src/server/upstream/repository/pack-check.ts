@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import type { CheckOptions } from '../repository-copies.ts'
 
 /**
- * True if every pack and index of a bare repository has the checksum that it ends with. Git does not look at it when it serves a pack,
- * so that only its clients notice the damage.
+ * True if every pack and index of a bare repository matches its trailing checksum. Git does not verify that when it
+ * serves a pack, so only its clients would notice the damage.
  */
 export async function arePacksWhole(copy: string, options: CheckOptions): Promise<boolean> {
   const directory = join(copy, 'objects/pack')
@@ -27,17 +27,17 @@ async function endsWithChecksum(
 ): Promise<boolean> {
   const hash = createHash(algorithm)
   let end: Buffer = Buffer.alloc(0)
-  for await (const piece of createReadStream(path, { signal }) as AsyncIterable<Buffer>) {
-    const bytes = Buffer.concat([end, piece])
+  for await (const chunk of createReadStream(path, { signal }) as AsyncIterable<Buffer>) {
+    const bytes = Buffer.concat([end, chunk])
     const rest = Math.max(0, bytes.length - length)
     hash.update(bytes.subarray(0, rest))
     end = bytes.subarray(rest)
-    await onBytes?.(piece.length)
+    await onBytes?.(chunk.length)
   }
   return hash.digest().equals(end)
 }
 
-/** A pack may be joined with others during the check. */
+/** A repack may remove a pack during the check. */
 function ignoreMissing(error: NodeJS.ErrnoException): true {
   if (error.code === 'ENOENT') return true
   throw error

@@ -30,7 +30,7 @@ export function applyPinnedRefs(
     if (isDefault) dates.set('HEAD', ref === current.head ? seenAt : date)
   }
   if (seenAt === undefined || dates.size === 0) return { refs, seenAt }
-  // With today's date, this export would keep out that of a later warm.
+  // With today's date, this export would take precedence over the export of a later warm.
   const isHeldBack = own.some(
     ({ ref, isDefault }) => (dates.get(ref) ?? seenAt) < seenAt || (isDefault && ref !== current.head),
   )

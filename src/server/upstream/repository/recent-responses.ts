@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import type { UploadPackRequest } from '../repository-copies.ts'
 
-const KEEP_MS = 10_000
+const TTL_MS = 10_000
 /** How long equal requests wait for the first response, whose client sets the pace. */
 const WAIT_MS = 1_000
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024
@@ -18,15 +18,15 @@ interface Recording {
 }
 
 /**
- * Gives equal requests for a copy the same response. A clone needs three runs of git, and the jobs of a pipeline send the
- * same three requests.
+ * Gives identical requests for a copy the same response. A clone needs three runs of git, and all jobs of a pipeline
+ * send the same three requests.
  */
 export class RecentResponses {
   readonly #waitMs: number
   readonly #recordings = new LRUCache<string, Recording>({
     max: 1_000,
     maxSize: MAX_TOTAL_BYTES,
-    ttl: KEEP_MS,
+    ttl: TTL_MS,
     ttlAutopurge: true,
     noDisposeOnSet: true,
     dispose: ({ pieces, wait, isComplete }) => {
@@ -40,18 +40,21 @@ export class RecentResponses {
     this.#waitMs = waitMs
   }
 
-  /** Repeats a recent response that was complete and small, or else passes on that of `ask`. @throws what `ask` throws */
+  /**
+   * Replays a recent response if it was complete and small, or else calls `runGit`.
+   * @throws the errors of `runGit`
+   */
   async answer(
     copy: string,
     { protocol, body }: UploadPackRequest,
-    ask: () => Promise<GitResponse | undefined>,
+    runGit: () => Promise<GitResponse | undefined>,
   ): Promise<GitResponse | undefined> {
     const key = [copy, protocol, body && createHash('sha256').update(body).digest('hex')].join('\0')
     const first = this.#recordings.get(key)
-    if (first === undefined) return await this.#askFirst(key, ask)
+    if (first === undefined) return await this.#runAndRecord(key, runGit)
     await first.wait.promise
     const recording = this.#recordings.get(key)
-    return recording?.isComplete ? replay(recording.pieces) : await ask()
+    return recording?.isComplete ? replay(recording.pieces) : await runGit()
   }
 
   /** Drops the responses of a copy that has changed, including those that are still being sent. */
@@ -59,13 +62,13 @@ export class RecentResponses {
     for (const key of [...this.#recordings.keys()]) if (key.startsWith(`${copy}\0`)) this.#recordings.delete(key)
   }
 
-  async #askFirst(key: string, ask: () => Promise<GitResponse | undefined>): Promise<GitResponse | undefined> {
+  async #runAndRecord(key: string, runGit: () => Promise<GitResponse | undefined>): Promise<GitResponse | undefined> {
     const recording: Recording = { pieces: [], wait: Promise.withResolvers(), isComplete: false }
     this.#recordings.set(key, recording, { size: 1 })
     setTimeout(recording.wait.resolve, this.#waitMs).unref()
     let response: GitResponse | undefined
     try {
-      response = await ask()
+      response = await runGit()
       return response && this.#record(key, recording, response)
     } finally {
       if (response === undefined) this.#end(key, recording)
@@ -75,15 +78,15 @@ export class RecentResponses {
   async *#record(key: string, recording: Recording, response: GitResponse): GitResponse {
     let size = 1
     try {
-      for await (const piece of response) {
-        size += piece.length
+      for await (const chunk of response) {
+        size += chunk.length
         if (this.#isRecording(key, recording)) {
-          recording.pieces.push(piece)
+          recording.pieces.push(chunk)
           if (size > MAX_RESPONSE_BYTES) this.#recordings.delete(key)
           // The cache takes a new size only with a new value.
           else this.#recordings.set(key, { ...recording }, { size })
         }
-        yield piece
+        yield chunk
       }
       if (this.#isRecording(key, recording)) this.#recordings.set(key, { ...recording, isComplete: true }, { size })
     } finally {
@@ -103,6 +106,6 @@ export class RecentResponses {
   }
 }
 
-async function* replay(pieces: readonly Uint8Array[]): GitResponse {
-  yield* pieces
+async function* replay(chunks: readonly Uint8Array[]): GitResponse {
+  yield* chunks
 }

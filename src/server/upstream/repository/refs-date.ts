@@ -3,14 +3,18 @@ import { join } from 'node:path'
 
 const FILE = 'refs-seen-at'
 
-/** As `Bundle.seenAt`, for a copy. Undefined if the copy got its refs from a bundle without that date, or from an older release. */
+/**
+ * When the origin was seen with the copy's refs, like `GitBundleInfo.seenAt`. Undefined if the refs came from a bundle
+ * without that date, or from an older release.
+ */
 export async function readRefsDate(copy: string): Promise<number | undefined> {
   return Number(await readFile(join(copy, FILE), 'utf8').catch(() => '')) || undefined
 }
 
 /**
- * Whether a bundle saw the origin before a copy did. Undefined if a date is missing, or if only that of the copy is in the
- * future: it may come from a clock that has been corrected, and must not outrank every later export.
+ * Whether a bundle's refs were read from the origin before the copy's. Undefined if a date is missing, or if only the
+ * copy's date is in the future. That date may come from a clock that has since been corrected, and must not outrank
+ * every later export.
  */
 export async function isOlderThanCopy(seenAt: number | undefined, copy: string): Promise<boolean | undefined> {
   const own = await readRefsDate(copy)

@@ -24,8 +24,8 @@ export interface RefChanges {
   readonly missing: ReleaseTags
 }
 
-/** Three numbers name a release: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags such as `v1` and `latest` are made to move. */
-const RELEASE = /\d+[._-]\d+[._-]\d+/
+/** A release tag has three numbers: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags like `v1` and `latest` may move. */
+const RELEASE_TAG = /\d+[._-]\d+[._-]\d+/
 
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const KEPT_REFS = 'refs/kept/'
@@ -48,19 +48,19 @@ export function parseRefs(text: string): Refs {
   return { head, branches, tags }
 }
 
-/** The refs that are neither branches nor tags, by their full names. Reads the same text as `parseRefs`. */
+/** Returns the refs by their full names. Reads the same text as `parseBranchesAndTags`. */
 export function parseOtherRefs(text: string): Map<string, string> {
   const lines = text.matchAll(/^([0-9a-f]{40,64})\s+(refs\/(?!heads\/|tags\/)[^\s^]+)$/gm)
   return new Map(Array.from(lines, ([, id = '', ref = '']) => [ref, id]))
 }
 
-/** The refs of commits that were fetched by their ids. Reads the same text as `parseRefs`. */
+/** The refs of commits that were fetched by their ids. Reads the same text as `parseBranchesAndTags`. */
 export function parseKeptRefs(text: string): Map<string, string> {
   return new Map([...parseOtherRefs(text)].filter(([ref]) => ref.startsWith(KEPT_REFS)))
 }
 
 export function releasesOf({ tags }: Refs): ReleaseTags {
-  return new Map([...tags].filter(([tag]) => RELEASE.test(tag)).map(([tag, { commit }]) => [tag, commit]))
+  return new Map([...tags].filter(([tag]) => RELEASE_TAG.test(tag)).map(([tag, { commit }]) => [tag, commit]))
 }
 
 /** The objects of all refs, by their full names. With `commit`, annotated tags count as their commits. */
@@ -111,8 +111,8 @@ export function findOverruled(cached: Refs, offered: Refs, releases: ReleaseTags
 }
 
 /**
- * Leaves out the refs whose names `newer` uses differently: a tag that became a branch or the reverse, or `a` that became `a/b`.
- * Git might check out the old ref instead of the new one. Release tags stay.
+ * Omits the refs whose names `newer` uses differently: a tag that became a branch or vice versa, or `a` that became
+ * `a/b`. Git might otherwise check out the old ref instead of the new one. Release tags stay.
  */
 export function withoutReplaced(older: Refs, newer: Refs): Refs {
   const keep = <T>(
@@ -123,7 +123,7 @@ export function withoutReplaced(older: Refs, newer: Refs): Refs {
     const collides = collidesWith(sameKind)
     return [...refs].filter(([name]) => sameKind.has(name) || !(otherKind.has(name) || collides(name)))
   }
-  const releases = [...older.tags].filter(([tag]) => RELEASE.test(tag))
+  const releases = [...older.tags].filter(([tag]) => RELEASE_TAG.test(tag))
   return {
     head: older.head,
     branches: new Map(keep(older.branches, newer.branches, newer.tags)),
@@ -131,7 +131,7 @@ export function withoutReplaced(older: Refs, newer: Refs): Refs {
   }
 }
 
-/** Tells whether a name cannot exist beside those of `refs`: git cannot have both `a` and `a/b`. */
+/** Returns a check for whether a name conflicts with one in `refs`. Git cannot have both `a` and `a/b`. */
 export function collidesWith(refs: ReadonlyMap<string, unknown>): (name: string) => boolean {
   const parentsOf = (name: string): string[] => Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index))
   const parents = new Set([...refs.keys()].flatMap(parentsOf))

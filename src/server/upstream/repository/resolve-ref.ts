@@ -4,7 +4,10 @@ import { listRefs, localGit, readHead } from './local-git.ts'
 import { BUNDLED_REFS, objectsOf, parseOtherRefs, parseRefs } from './refs.ts'
 import { readRefsDate } from './refs-date.ts'
 
-/** As `RepositoryCopies.resolve`, for the repository in a directory. @throws GitFailed */
+/**
+ * Implements `GitRepositoryStore.resolve` for the repository in a directory.
+ * @throws GitFailed
+ */
 export async function resolveRef(cwd: string, ref: string, signal: AbortSignal): Promise<FoundRef | undefined> {
   const git = localGit(cwd, signal)
   // First, so that an update in between cannot make an old commit look new.

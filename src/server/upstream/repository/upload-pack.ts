@@ -4,14 +4,15 @@ import { type GitProcess, startGit } from '../git/git-process.ts'
 import type { UploadPackRequest } from '../repository-copies.ts'
 import { localEnvironment } from './local-git.ts'
 
-/** What git says of a repository with damaged files. */
+/** Git's error messages for a repository with damaged files. */
 const DAMAGE =
   / is corrupt|inflate: data stream error|packfile \S+ (?:claims|does not match|signature)|is not a GIT packfile|unable to read (?:tree |object )?[0-9a-f]{40}/
 const MAX_TAIL = 4_096
 
 /**
- * As `RepositoryCopies.answer`, from the bare repository in a directory. Calls `onDamage` before it ends if git speaks of damaged
- * files, which returns whether that is true: git also repeats what a client has sent.
+ * Implements `GitRepositoryStore.serveUploadPack` for the bare repository in a directory. If git reports damaged files,
+ * `onDamage` is called before the response ends. It returns whether the damage is real, because git also echoes what a
+ * client has sent.
  */
 export async function answerUploadPack(
   directory: string,
@@ -31,7 +32,7 @@ export async function answerUploadPack(
   git.end()
   const first = await git.output.next()
   if (first.done !== true && first.value.includes('ERR upload-pack: not our ref')) {
-    // Git says the same of an object that it cannot read.
+    // Git reports the same error for an object that it cannot read.
     if (DAMAGE.test((await git.exit).stderr)) await onDamage()
     return undefined
   }
@@ -59,9 +60,9 @@ async function* readResponse(
   await using git = running
   // Git tells the client, not us, which object it could not read.
   let tail: Buffer = Buffer.alloc(0)
-  for (let piece = first; piece.done !== true; piece = await git.output.next()) {
-    tail = (piece.value.length < MAX_TAIL ? Buffer.concat([tail, piece.value]) : piece.value).subarray(-MAX_TAIL)
-    yield piece.value
+  for (let chunk = first; chunk.done !== true; chunk = await git.output.next()) {
+    tail = (chunk.value.length < MAX_TAIL ? Buffer.concat([tail, chunk.value]) : chunk.value).subarray(-MAX_TAIL)
+    yield chunk.value
   }
   const { code, stderr } = await git.exit
   if (code === 0) return

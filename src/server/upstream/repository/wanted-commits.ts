@@ -5,7 +5,7 @@ import { KEPT_REFS, parseOtherRefs } from './refs.ts'
 
 /** What to fetch besides branches and tags. */
 export interface Wanted {
-  /** As in `UpdateOptions`. */
+  /** See `RepositoryUpdateOptions.wanted`. */
   readonly wanted: readonly string[]
   /** The refs of the remote that are neither branches nor tags, by their full names. */
   readonly listed: ReadonlyMap<string, string>
@@ -16,8 +16,8 @@ export interface Wanted {
 }
 
 /**
- * Fetches commits that are on no branch or tag into a copy, and gives each a ref. Skips those that the remote does not have.
- * Returns whether the copy changed.
+ * Fetches commits that are on no branch or tag into a copy, and gives each a ref. Skips commits that the remote does
+ * not have. Returns whether the copy changed.
  * @throws GitFailed
  */
 export async function fetchWanted(

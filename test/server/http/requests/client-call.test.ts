@@ -14,7 +14,7 @@ it('a request has a deadline of 8 s, because clients give up after 10 s', async 
   expect(await (await app.request('/')).json()).toBe(8_000)
 })
 
-it('a connection is not closed for its silence while a client waits, and has its limit again afterwards', async () => {
+it("the socket's idle timeout is suspended during slow work, and restored afterward", async () => {
   const limits: (number | undefined)[] = []
   await using server = createServer(async (incoming, outgoing) => {
     await waitInSilence(incoming, () => sleep(600))
@@ -23,7 +23,7 @@ it('a connection is not closed for its silence while a client waits, and has its
   })
   server.setTimeout(200)
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  const answer = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`)
-  expect(await answer.text()).toBe('patience')
+  const response = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`)
+  expect(await response.text()).toBe('patience')
   expect(limits).toEqual([200])
 })

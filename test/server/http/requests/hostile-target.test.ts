@@ -9,7 +9,7 @@ const piece = fc.oneof(
 )
 const target = fc.array(piece, { maxLength: 12 }).map((pieces) => `/${pieces.join('')}`)
 
-it('whatever the target, nothing is thrown, and what is let in decodes to plain segments', () => {
+it('the URL check never throws, and accepted paths decode to safe segments', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string({ unit: 'binary' }), target), (text) => {
       const reason = findHostility(text)
@@ -25,13 +25,13 @@ it('whatever the target, nothing is thrown, and what is let in decodes to plain 
   )
 })
 
-it('a megabyte takes no longer', () => {
+it('a 1 MB URL is checked quickly', () => {
   for (const text of ['/', '%', '/..', '%2e', '?', 'a']) {
     expect(cpuMs(() => findHostility(`/${text.repeat(1e6 / text.length)}`))).toBeLessThan(2_000)
   }
 })
 
-it('the reason never repeats the target', () => {
+it('the reason for rejecting a URL never echoes the URL', () => {
   fc.assert(
     fc.property(fc.string({ minLength: 8, unit: 'grapheme-ascii' }), (secret) => {
       const reason = findHostility(`/../${secret}`) ?? ''
@@ -41,12 +41,12 @@ it('the reason never repeats the target', () => {
   )
 })
 
-describe('is refused', () => {
+describe('malicious request targets', () => {
   it.each([
     ['dot segments', '/providers/../../etc/passwd'],
     ['a single dot', '/providers/./x'],
     ['encoded dot segments', '/providers/%2e%2E/x'],
-    ['half encoded ones', '/providers/.%2e/x'],
+    ['half-encoded dot segments', '/providers/.%2e/x'],
     ['an encoded slash', '/providers/a%2fb/x'],
     ['an encoded backslash', '/providers/a%5Cb'],
     ['a backslash', '/providers\\x'],
@@ -54,18 +54,18 @@ describe('is refused', () => {
     ['an encoded line feed', '/providers/a%0Ab'],
     ['an encoded C1 control', '/providers/%C2%85'],
     ['broken percent encoding', '/providers/%zz'],
-    ['percent encoding that is no UTF-8', '/providers/%ff'],
+    ['percent encoding that is not UTF-8', '/providers/%ff'],
     ['a percent sign at the end', '/providers/x%'],
     ['an absolute URL', 'https://mirror.example.com/providers/'],
     ['an asterisk', '*'],
-    ['nothing', ''],
+    ['no characters', ''],
     ['overlong text', `/${'a'.repeat(2_048)}`],
-  ])('%s', (_, text) => {
+  ])('a request target with %s is rejected', (_, text) => {
     expect(findHostility(text)).toBeTypeOf('string')
   })
 })
 
-describe('is let in', () => {
+describe('safe request targets', () => {
   it.each([
     '/',
     '/healthz',
@@ -77,7 +77,7 @@ describe('is let in', () => {
     '/providers/registry.terraform.io//aws/index.json',
     '/v1/providers/hashicorp/aws/versions?q=../%00',
     `/${'a'.repeat(2_047)}`,
-  ])('%s', (text) => {
+  ])('the request target %s is accepted', (text) => {
     expect(findHostility(text)).toBeUndefined()
   })
 })

@@ -15,8 +15,8 @@ function sha256(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex')
 }
 
-/** A blob of these bytes that claims a size; reads happen a little later, as those of a disk. */
-function blobOf(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_INFINITY } = {}): OpenBlob {
+/** A blob with these bytes and a declared size. Reads are asynchronous, like those of a disk. */
+function createBlob(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_INFINITY } = {}): OpenBlob {
   return {
     digest: sha256(bytes),
     fileId: randomUUID(),
@@ -32,7 +32,7 @@ function blobOf(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_I
   }
 }
 
-/** What became of one `writeBlob`. */
+/** The result of one `streamBlobToResponse`. */
 interface Written {
   readonly sent: number
   readonly error: unknown
@@ -40,7 +40,7 @@ interface Written {
 
 interface BlobServer extends AsyncDisposable {
   readonly port: number
-  /** Of each request, in the order of their ends. */
+  /** One entry for each request, in order of completion. */
   readonly written: Written[]
 }
 
@@ -51,7 +51,7 @@ async function serve(
   part?: { start: number; end: number },
 ): Promise<BlobServer> {
   const written: Written[] = []
-  const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+  const respond = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const blob = blobs[Number(request.url?.slice(1))]
     if (blob === undefined) throw new Error('no such blob')
     blob.onRequest?.()
@@ -67,9 +67,9 @@ async function serve(
     )
     written.push({ sent, error })
   }
-  const listener: RequestListener = (request, response) => void answer(request, response)
+  const listener: RequestListener = (request, response) => void respond(request, response)
   const server = tls === undefined ? createServer(listener) : createHttpsServer(tls, listener)
-  // Idle connections stay open for ever, so a client that waits for the rest of a torn answer fails the test.
+  // Idle connections stay open forever, so a client that waits for the rest of a truncated response fails the test.
   server.keepAliveTimeout = 0
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -83,55 +83,52 @@ async function serve(
   }
 }
 
-/** What a client takes from an answer; rejects if the connection breaks. */
+/** Returns the response body. Rejects if the connection breaks. */
 async function download(port: number, path: string, ca?: string, agent: Agent | false = false): Promise<Buffer> {
   const options = { host: '127.0.0.1', servername: 'localhost', port, path, agent }
   const request = ca === undefined ? get(options) : getSecure({ ...options, ca })
   const [response] = (await once(request, 'response')) as [IncomingMessage]
-  const pieces: Buffer[] = []
-  for await (const piece of response) pieces.push(piece as Buffer)
-  return Buffer.concat(pieces)
+  const chunks: Buffer[] = []
+  for await (const chunk of response) chunks.push(chunk as Buffer)
+  return Buffer.concat(chunks)
 }
 
-describe('a blob as the body of an answer', () => {
+describe('streaming a blob as a response body', () => {
   it.each([0, 1, 256 * 1024 - 1, 256 * 1024, 256 * 1024 + 1, 3 * MIB + 7])(
-    'of %i bytes arrives whole',
+    'a blob of %i bytes arrives intact',
     async (size) => {
       const bytes = randomBytes(size)
-      await using server = await serve([blobOf(bytes)])
+      await using server = await serve([createBlob(bytes)])
       expect(sha256(await download(server.port, '/0'))).toBe(sha256(bytes))
       expect(server.written).toEqual([{ sent: size, error: undefined }])
     },
   )
 
-  it('arrives as the range that was asked for', async () => {
+  it('only the requested byte range is sent', async () => {
     const bytes = randomBytes(2 * MIB)
-    await using server = await serve([blobOf(bytes)], undefined, { start: 300_001, end: 1_700_003 })
+    await using server = await serve([createBlob(bytes)], undefined, { start: 300_001, end: 1_700_003 })
     expect(sha256(await download(server.port, '/0'))).toBe(sha256(bytes.subarray(300_001, 1_700_003)))
   })
 
-  it.each(['http', 'https'])(
-    'twenty clients at a time get twenty different blobs, byte for byte, over %s',
-    async (scheme) => {
-      const authority = scheme === 'https' ? await createTestAuthority() : undefined
-      const contents = Array.from({ length: 20 }, () => randomBytes(MIB + 12_345))
-      await using server = await serve(
-        contents.map((bytes) => blobOf(bytes)),
-        await authority?.issue(['localhost']),
-      )
-      for (let round = 0; round < 2; round++) {
-        const received = await Promise.all(contents.map((_, i) => download(server.port, `/${i}`, authority?.caPem)))
-        expect(received.map(sha256)).toEqual(contents.map(sha256))
-      }
-    },
-  )
+  it.each(['http', 'https'])('twenty concurrent clients each get their own blob intact over %s', async (scheme) => {
+    const ca = scheme === 'https' ? await createTestAuthority() : undefined
+    const contents = Array.from({ length: 20 }, () => randomBytes(MIB + 12_345))
+    await using server = await serve(
+      contents.map((bytes) => createBlob(bytes)),
+      await ca?.issue(['localhost']),
+    )
+    for (let round = 0; round < 2; round++) {
+      const received = await Promise.all(contents.map((_, i) => download(server.port, `/${i}`, ca?.caPem)))
+      expect(received.map(sha256)).toEqual(contents.map(sha256))
+    }
+  })
 
-  it('clients that disconnect early do not disturb the others', async () => {
+  it('clients that disconnect early do not disturb other downloads', async () => {
     const contents = Array.from({ length: 6 }, () => randomBytes(4 * MIB))
-    // More than all buffers on the way take, so that it is left in the middle for sure.
-    const left = blobOf(randomBytes(64 * MIB))
-    await using server = await serve([...contents.map((bytes) => blobOf(bytes)), left])
-    const leave = async (): Promise<void> => {
+    // Larger than all buffers on the way, so that the client is sure to disconnect in the middle.
+    const left = createBlob(randomBytes(64 * MIB))
+    await using server = await serve([...contents.map((bytes) => createBlob(bytes)), left])
+    const disconnectEarly = async (): Promise<void> => {
       const request = get({ host: '127.0.0.1', port: server.port, path: `/${contents.length}`, agent: false })
       const [response] = (await once(request, 'response')) as [IncomingMessage]
       await once(response, 'data')
@@ -139,23 +136,23 @@ describe('a blob as the body of an answer', () => {
     }
     for (let round = 0; round < 3; round++) {
       const staying = contents.map((_, i) => download(server.port, `/${i}`))
-      const leaving = contents.map(leave)
+      const disconnecting = contents.map(disconnectEarly)
       expect((await Promise.all(staying)).map(sha256)).toEqual(contents.map(sha256))
-      await Promise.all(leaving)
+      await Promise.all(disconnecting)
     }
     await expect.poll(() => server.written.length).toBe(36)
-    // That a client has left is no failure of ours.
+    // A client's disconnect is not an error.
     expect(server.written.map(({ error }) => error)).toEqual(Array(36).fill(undefined))
     expect(server.written.filter(({ sent }) => sent < 64 * MIB && sent !== 4 * MIB).length).toBe(18)
   })
 
   it.each([1, 4])(
-    'is read at the pace of %i clients that do not take it, and arrives whole when they do',
+    'disk reads pause while %i clients stop reading, and the blobs arrive intact when they resume',
     async (clients) => {
       const contents = Array.from({ length: clients }, () => randomBytes(32 * MIB))
       const readTo = contents.map(() => 0)
       const blobs = contents.map((bytes, i): OpenBlob => {
-        const blob = blobOf(bytes)
+        const blob = createBlob(bytes)
         const read: OpenBlob['read'] = (buffer, position, length) => {
           readTo[i] = position
           return blob.read(buffer, position, length)
@@ -170,7 +167,7 @@ describe('a blob as the body of an answer', () => {
           return response.pause()
         }),
       )
-      // Until nothing moves any more: the buffers on the way are full.
+      // Wait until reading stops, because the buffers on the way are full.
       let before = ''
       const moved = (): boolean => {
         const last = before
@@ -181,7 +178,7 @@ describe('a blob as the body of an answer', () => {
       for (const position of readTo) expect(position).toBeLessThan(24 * MIB)
       const hashes = responses.map(async (response) => {
         const hash = createHash('sha256')
-        for await (const piece of response) hash.update(piece)
+        for await (const chunk of response) hash.update(chunk)
         return hash.digest('hex')
       })
       expect(await Promise.all(hashes)).toEqual(contents.map(sha256))
@@ -189,20 +186,20 @@ describe('a blob as the body of an answer', () => {
   )
 })
 
-describe('downloads of the same file', () => {
+describe('concurrent downloads of the same file', () => {
   const CLIENTS = 12
 
-  /** Counts the bytes that are read, and starts to read when all clients have asked. */
-  function together(bytes: Buffer, maxRead = Number.POSITIVE_INFINITY) {
-    const stored = blobOf(bytes)
-    const allAsked = Promise.withResolvers<void>()
+  /** Counts the bytes that are read, and starts to read when all clients have sent their requests. */
+  function createSharedBlob(bytes: Buffer, maxRead = Number.POSITIVE_INFINITY) {
+    const stored = createBlob(bytes)
+    const allRequested = Promise.withResolvers<void>()
     let requests = 0
     const blob = {
       ...stored,
       readBytes: 0,
-      onRequest: () => ++requests === CLIENTS && allAsked.resolve(),
+      onRequest: () => ++requests === CLIENTS && allRequested.resolve(),
       async read(buffer: Uint8Array, position: number, length: number) {
-        await allAsked.promise
+        await allRequested.promise
         const count = await stored.read(buffer, position, Math.min(length, maxRead))
         blob.readBytes += count
         return count
@@ -214,25 +211,28 @@ describe('downloads of the same file', () => {
   const downloadAll = (port: number, ca?: string) =>
     Promise.all(Array.from({ length: CLIENTS }, () => download(port, '/0', ca).then(sha256)))
 
-  it.each(['http', 'https'])('share what they read, over %s', async (scheme) => {
-    const authority = scheme === 'https' ? await createTestAuthority() : undefined
-    const blob = together(randomBytes(3 * MIB + 5))
-    await using server = await serve([blob], await authority?.issue(['localhost']))
-    expect(await downloadAll(server.port, authority?.caPem)).toEqual(Array(CLIENTS).fill(blob.digest))
+  it.each(['http', 'https'])('downloads of the same file share their disk reads over %s', async (scheme) => {
+    const ca = scheme === 'https' ? await createTestAuthority() : undefined
+    const blob = createSharedBlob(randomBytes(3 * MIB + 5))
+    await using server = await serve([blob], await ca?.issue(['localhost']))
+    expect(await downloadAll(server.port, ca?.caPem)).toEqual(Array(CLIENTS).fill(blob.digest))
     expect(blob.readBytes).toBeLessThan(3 * blob.size)
   })
 
-  it.each([MIB, 10_000])('get exactly their range, if a read returns up to %i bytes', async (maxRead) => {
-    const bytes = randomBytes(MIB)
-    await using server = await serve([together(bytes, maxRead)], undefined, { start: 300_001, end: 900_003 })
-    expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(sha256(bytes.subarray(300_001, 900_003))))
-    // A client ignores what follows the announced length.
-    await expect.poll(() => server.written.map(({ sent }) => sent)).toEqual(Array(CLIENTS).fill(600_002))
-  })
+  it.each([MIB, 10_000])(
+    'downloads that share reads get exactly their range, if a read returns up to %i bytes',
+    async (maxRead) => {
+      const bytes = randomBytes(MIB)
+      await using server = await serve([createSharedBlob(bytes, maxRead)], undefined, { start: 300_001, end: 900_003 })
+      expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(sha256(bytes.subarray(300_001, 900_003))))
+      // A client ignores what follows the announced length.
+      await expect.poll(() => server.written.map(({ sent }) => sent)).toEqual(Array(CLIENTS).fill(600_002))
+    },
+  )
 
-  it('get nothing that was read before all earlier downloads had ended', async () => {
+  it('a later group of downloads never gets chunks that were cached for an earlier group', async () => {
     for (let round = 0; round < 2; round++) {
-      const blob = { ...together(randomBytes(MIB)), fileId: 'same' }
+      const blob = { ...createSharedBlob(randomBytes(MIB)), fileId: 'same' }
       await using server = await serve([blob])
       expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(blob.digest))
       await expect.poll(() => server.written.length).toBe(CLIENTS)
@@ -240,14 +240,14 @@ describe('downloads of the same file', () => {
   })
 })
 
-describe('with more downloads than buffers', () => {
+describe('more concurrent downloads than pooled buffers', () => {
   const MANY = 60
 
-  it('clients that stop reading keep nobody waiting, and get their own bytes later', async () => {
+  it('clients that stop reading block no other download, and get the correct bytes later', async () => {
     const noise = randomBytes(6 * MIB)
     const buffers = new Set<Uint8Array>()
     const blobs = Array.from({ length: MANY }, (_, i): OpenBlob => {
-      const blob = blobOf(noise.subarray(i))
+      const blob = createBlob(noise.subarray(i))
       const read: OpenBlob['read'] = (buffer, position, length) => {
         buffers.add(buffer)
         return blob.read(buffer, position, length)
@@ -263,7 +263,7 @@ describe('with more downloads than buffers', () => {
     expect(sha256(await download(server.port, '/0'))).toBe(sha256(noise))
     const hashes = stalled.map(async (response) => {
       const hash = createHash('sha256')
-      for await (const piece of response) hash.update(piece)
+      for await (const chunk of response) hash.update(chunk)
       return hash.digest('hex')
     })
     expect(await Promise.all(hashes)).toEqual(blobs.map(({ digest }) => digest))
@@ -271,8 +271,8 @@ describe('with more downloads than buffers', () => {
     expect(buffers.size).toBeLessThanOrEqual(48)
   })
 
-  it('clients that wait for a silent origin keep nobody waiting', async () => {
-    const blob = blobOf(randomBytes(MIB))
+  it('clients that wait for a stalled origin block no other download', async () => {
+    const blob = createBlob(randomBytes(MIB))
     const origin = Promise.withResolvers<void>()
     let waiting = 0
     const whenReadable = (): Promise<void> => {
@@ -293,9 +293,9 @@ describe('with more downloads than buffers', () => {
     expect(await Promise.all(followers)).toEqual(Array(MANY).fill(blob.digest))
   })
 
-  it('failed reads and abandoned pipelined requests give their buffers back', async () => {
+  it('failed reads and abandoned pipelined requests release their buffers', async () => {
     const bytes = randomBytes(8 * MIB)
-    await using server = await serve([blobOf(bytes), blobOf(bytes, { failAt: 1 })])
+    await using server = await serve([createBlob(bytes), createBlob(bytes, { failAt: 1 })])
     for (let i = 0; i < MANY; i++) {
       await expect(download(server.port, '/1')).rejects.toThrow()
       const socket = connect(server.port, '127.0.0.1')
@@ -308,25 +308,25 @@ describe('with more downloads than buffers', () => {
   })
 })
 
-describe('no client takes a part for the whole, or waits for the rest on an open connection', () => {
-  const keeping = new Agent({ keepAlive: true })
-  afterAll(() => keeping.destroy())
+describe('read failures during a download', () => {
+  const keepAliveAgent = new Agent({ keepAlive: true })
+  afterAll(() => keepAliveAgent.destroy())
 
-  it('a blob that is shorter than it should be closes the connection', async () => {
+  it('the connection is closed if a blob is shorter than its declared size', async () => {
     const bytes = randomBytes(MIB)
-    await using server = await serve([blobOf(bytes, { size: MIB + 1 })])
-    await expect(download(server.port, '/0', undefined, keeping)).rejects.toThrow(/aborted|hang up|reset/)
+    await using server = await serve([createBlob(bytes, { size: MIB + 1 })])
+    await expect(download(server.port, '/0', undefined, keepAliveAgent)).rejects.toThrow(/aborted|hang up|reset/)
     expect(server.written).toMatchObject([{ error: { code: 'STORAGE_FAILED' } }])
   })
 
-  it('so does a disk that fails in the middle', async () => {
-    await using server = await serve([blobOf(randomBytes(3 * MIB), { failAt: MIB })])
-    await expect(download(server.port, '/0', undefined, keeping)).rejects.toThrow(/aborted|hang up|reset/)
+  it('the connection is closed if the disk fails in the middle of a download', async () => {
+    await using server = await serve([createBlob(randomBytes(3 * MIB), { failAt: MIB })])
+    await expect(download(server.port, '/0', undefined, keepAliveAgent)).rejects.toThrow(/aborted|hang up|reset/)
     expect(server.written).toMatchObject([{ error: { code: 'STORAGE_FAILED', message: 'the disk' } }])
   })
 
-  it('so does a disk that fails before the first byte', async () => {
-    await using server = await serve([blobOf(randomBytes(MIB), { failAt: 0 })])
-    await expect(download(server.port, '/0', undefined, keeping)).rejects.toThrow(/aborted|hang up|reset/)
+  it('the connection is closed if the disk fails before the first byte', async () => {
+    await using server = await serve([createBlob(randomBytes(MIB), { failAt: 0 })])
+    await expect(download(server.port, '/0', undefined, keepAliveAgent)).rejects.toThrow(/aborted|hang up|reset/)
   })
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { BufferPool } from '../../../../src/server/http/responses/buffer-pool.ts'
 
-test('callers of an exhausted pool take turns, even if one asks again at once', async () => {
+test('an exhausted buffer pool serves callers in FIFO order, even if one acquires again immediately', async () => {
   const pool = new BufferPool({ buffers: 1, bufferBytes: 8 })
   const buffers = new Set<Buffer>()
   let turns = ''

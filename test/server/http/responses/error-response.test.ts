@@ -9,14 +9,14 @@ const source = readFileSync(new URL('../../../../src/base/errors.ts', import.met
 const union = source.slice(source.indexOf('interface ErrorFields'), source.indexOf('export type ErrorCode'))
 const CODES = [...union.matchAll(/^ {2}([A-Z_]+):/gm)].map(([, code]) => code as ErrorCode)
 
-/** An error of any code, whatever it carries. */
-function errorOf(code: ErrorCode, fields: object = {}): MirrorError {
+/** Creates an error with any code and arbitrary fields. */
+function createError(code: ErrorCode, fields: object = {}): MirrorError {
   return new MirrorError(code, `a message of ${code}`, fields as ErrorFields[ErrorCode])
 }
 
-describe('every code', () => {
-  it.each(CODES)('%s has a status, and an answer that is JSON with message, code and request id', (code) => {
-    const { status, headers, body } = errorResponse(errorOf(code), 'the-id')
+describe('error codes', () => {
+  it.each(CODES)('%s maps to an HTTP error status and a JSON body with message, code and request id', (code) => {
+    const { status, headers, body } = errorResponse(createError(code), 'the-id')
     expect(status).toBeGreaterThanOrEqual(400)
     expect(status).toBeLessThan(600)
     expect(JSON.parse(body)).toEqual({ error: `a message of ${code}`, code, request_id: 'the-id' })
@@ -27,15 +27,15 @@ describe('every code', () => {
     })
   })
 
-  it('is in the union', () => {
+  it('the test finds more than 25 error codes in errors.ts', () => {
     expect(CODES.length).toBeGreaterThan(25)
   })
 
-  it('an outage or a refusal is never reported as "not found", nor the reverse', () => {
-    const absent = CODES.filter((code) => errorResponse(errorOf(code), '').status === 404)
+  it('only "not found" errors map to 404, never outages or rejections', () => {
+    const absent = CODES.filter((code) => errorResponse(createError(code), '').status === 404)
     expect(absent.sort()).toEqual([
       'INVALID_ADDRESS',
-      // Of the admin API alone.
+      // Only in the admin API.
       'ITEM_NOT_FOUND',
       'MODULE_NOT_FOUND',
       'NOT_CACHED',
@@ -47,15 +47,15 @@ describe('every code', () => {
       'ROUTE_NOT_FOUND',
       'VERSION_NOT_FOUND',
     ])
-    for (const code of CODES) expect(isAbsence(errorOf(code))).toBe(absent.includes(code))
+    for (const code of CODES) expect(isAbsence(createError(code))).toBe(absent.includes(code))
     expect(isAbsence(new Error('a bug'))).toBe(false)
   })
 })
 
-describe('what an error says about the upstream', () => {
-  it('has the names of the protocol', () => {
+describe('the fields of an error response', () => {
+  it('the error body has upstream_url and upstream_status', () => {
     const fields = { host: 'h', upstreamUrl: 'https://registry.example.test/x', upstreamStatus: 403, detail: 'no' }
-    expect(JSON.parse(errorResponse(errorOf('UPSTREAM_STATUS', fields), 'the-id').body)).toEqual({
+    expect(JSON.parse(errorResponse(createError('UPSTREAM_STATUS', fields), 'the-id').body)).toEqual({
       error: 'a message of UPSTREAM_STATUS',
       code: 'UPSTREAM_STATUS',
       upstream_url: 'https://registry.example.test/x',
@@ -64,21 +64,21 @@ describe('what an error says about the upstream', () => {
     })
   })
 
-  it('hint and base URL are sent to the client; all other fields stay inside', () => {
-    const hint = errorResponse(errorOf('INVALID_ADDRESS', { input: 'i', reason: 'r', hint: 'do this' }), '')
+  it('the error body includes hint and base_url, but no internal fields', () => {
+    const hint = errorResponse(createError('INVALID_ADDRESS', { input: 'i', reason: 'r', hint: 'do this' }), '')
     expect(JSON.parse(hint.body)).toMatchObject({ hint: 'do this' })
-    const route = errorResponse(errorOf('ROUTE_NOT_FOUND', { baseUrl: 'https://m.example/providers/' }), '')
+    const route = errorResponse(createError('ROUTE_NOT_FOUND', { baseUrl: 'https://m.example/providers/' }), '')
     expect(JSON.parse(route.body)).toMatchObject({ base_url: 'https://m.example/providers/' })
     expect(Object.keys(JSON.parse(hint.body)).sort()).toEqual(['code', 'error', 'hint', 'request_id'])
   })
 
-  it('an empty URL is left out', () => {
-    expect(errorResponse(errorOf('UPSTREAM_INVALID', { upstreamUrl: '' }), '').body).not.toContain('upstream_url')
+  it('an empty upstream URL is omitted from the error body', () => {
+    expect(errorResponse(createError('UPSTREAM_INVALID', { upstreamUrl: '' }), '').body).not.toContain('upstream_url')
   })
 })
 
-describe('a bug', () => {
-  it('is a bare 500: its text, which may contain anything, goes only to the log', () => {
+describe('unexpected errors', () => {
+  it('an unexpected error becomes a generic 500 that does not reveal its message', () => {
     fc.assert(
       fc.property(fc.string({ minLength: 12, unit: 'grapheme-ascii' }), (secret) => {
         for (const bug of [new Error(secret), Object.assign(new TypeError(secret), { headers: secret }), secret]) {
@@ -95,17 +95,17 @@ describe('a bug', () => {
     })
   })
 
-  it('is everything that only looks like one of our errors', () => {
+  it('an error that only looks like a MirrorError becomes a 500', () => {
     const impostor = Object.assign(new Error('secret'), { code: 'PROVIDER_NOT_FOUND', fields: {} })
     expect(errorResponse(impostor, '').status).toBe(500)
   })
 })
 
-describe('headers', () => {
-  it('a client is told to wait for one to three seconds', () => {
+describe('the headers of an error response', () => {
+  it('Retry-After is always between one and three seconds', () => {
     fc.assert(
       fc.property(fc.double({ noNaN: true }), (retryAfterMs) => {
-        const limited = errorOf('UPSTREAM_RATE_LIMITED', {
+        const limited = createError('UPSTREAM_RATE_LIMITED', {
           host: 'h',
           upstreamUrl: 'u',
           upstreamStatus: 429,
@@ -116,12 +116,12 @@ describe('headers', () => {
         expect(headers['Retry-After']).toMatch(/^[123]$/)
       }),
     )
-    expect(errorResponse(errorOf('SHUTTING_DOWN'), '').headers['Retry-After']).toBe('1')
+    expect(errorResponse(createError('SHUTTING_DOWN'), '').headers['Retry-After']).toBe('1')
   })
 
-  it('only a 503 tells to wait, only a 405 names methods, only a 404 is marked as negative', () => {
+  it('only a 503 has Retry-After, only a 405 has Allow, and only a 404 has Terramirror-Cache: negative', () => {
     for (const code of CODES) {
-      const { status, headers } = errorResponse(errorOf(code), '')
+      const { status, headers } = errorResponse(createError(code), '')
       expect('Retry-After' in headers).toBe(status === 503)
       expect(headers.Allow).toBe(status === 405 ? 'GET, HEAD' : undefined)
       expect(headers['Terramirror-Cache']).toBe(status === 404 ? 'negative' : undefined)
@@ -132,7 +132,7 @@ describe('headers', () => {
 it.each([
   [true, 'no space left'],
   [false, '3 MB are pinned'],
-])('a full cache tells its totals only to callers without a policy (policy: %s)', (isEnforced, text) => {
+])('a STORAGE_FULL response reveals cache totals only to callers without a policy (policy: %s)', (isEnforced, text) => {
   const caller = { view: { filter: { isEnforced } } } as Caller
   const full = new MirrorError('STORAGE_FULL', '3 MB are pinned', { operation: 'reserve' })
   const { status, reasonPhrase, body } = errorResponse(full, '', { caller })

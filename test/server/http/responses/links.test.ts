@@ -24,8 +24,8 @@ const version = fc
   .map(([major, minor, patch, rest]) => assertVersion(`${major}.${minor}.${patch}${rest}`))
 const platform = fc.tuple(word, word).map(([os, arch]) => parsePlatform(`${os}_${arch}`))
 
-describe('the link to an archive', () => {
-  it('has only unreserved characters, percent encoding and slashes', () => {
+describe('provider archive links', () => {
+  it('an archive link has only unreserved characters, percent encoding and slashes', () => {
     fc.assert(
       fc.property(type, version, platform, (each, number, where) => {
         const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: each })
@@ -34,15 +34,15 @@ describe('the link to an archive', () => {
     )
   })
 
-  it('leads, from wherever the document is served, to a path beside it that names version and platform', () => {
+  it('an archive link resolves next to VERSION.json under any path prefix, with version and platform', () => {
     fc.assert(
       fc.property(type, version, platform, fc.constantFrom('', '/behind/a/prefix'), (each, number, where, prefix) => {
         const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: each })
-        const folder = `https://user:pw@mirror.example${prefix}/providers/registry.example.test/acme/${encodeURIComponent(each)}/`
+        const directory = `https://user:pw@mirror.example${prefix}/providers/registry.example.test/acme/${encodeURIComponent(each)}/`
         for (const spelling of [number, encodeURIComponent(number)]) {
-          const resolved = new URL(archiveLink(address, number, where), `${folder}${spelling}.json`)
-          expect(resolved.href.startsWith(folder)).toBe(true)
-          const [inPath = '', inPlatform, name = '', ...rest] = resolved.href.slice(folder.length).split('/')
+          const resolved = new URL(archiveLink(address, number, where), `${directory}${spelling}.json`)
+          expect(resolved.href.startsWith(directory)).toBe(true)
+          const [inPath = '', inPlatform, name = '', ...rest] = resolved.href.slice(directory.length).split('/')
           expect(parseVersion(decodeURIComponent(inPath))).toBe(number)
           expect(inPlatform).toBe(formatPlatform(where))
           expect(decodeURIComponent(name)).toMatch(/^terraform-provider-.*\.zip$/)
@@ -52,7 +52,7 @@ describe('the link to an archive', () => {
     )
   })
 
-  it('is what people expect to see', () => {
+  it('an archive link ends with the conventional provider file name', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
     expect(archiveLink(address, assertVersion('1.0.0+b'), parsePlatform('linux_amd64'))).toBe(
       '1.0.0%2Bb/linux_amd64/terraform-provider-widget_1.0.0%2Bb_linux_amd64.zip',
@@ -60,10 +60,10 @@ describe('the link to an archive', () => {
   })
 })
 
-describe('the links of a download document', () => {
+describe('the links in download metadata', () => {
   const digest = 'c0ffee'.repeat(10).padEnd(64, '0')
 
-  it('lead, from wherever the document is served, to paths of its own version, of plain characters', () => {
+  it('download links are URL-safe, and resolve below their own version under any path prefix', () => {
     const prefixes = fc.constantFrom('', '/behind/a/prefix', '/t/token~x')
     fc.assert(
       fc.property(type, version, platform, prefixes, (each, number, where, prefix) => {
@@ -71,19 +71,19 @@ describe('the links of a download document', () => {
         const base = `https://user:pw@mirror.example${prefix}/v1/providers/registry.example.test/acme/${encodeURIComponent(each)}/`
         const links = downloadLinks({ address, version: number, platform: where }, { sums: digest, signature: digest })
         for (const spelling of [number, encodeURIComponent(number)]) {
-          const folder = `${base}${spelling}/`
+          const directory = `${base}${spelling}/`
           for (const [name, link] of Object.entries(links)) {
             expect(link).toMatch(/^\.\.\/\.\.\/(?:[A-Za-z0-9._~/-]|%[0-9A-F]{2})+$/)
-            const { href } = new URL(link, `${folder}download/${where.os}/${where.arch}`)
+            const { href } = new URL(link, `${directory}download/${where.os}/${where.arch}`)
             const kind = name === 'archive' ? `archives/${formatPlatform(where)}/` : `checksums/${digest}/`
-            expect(href.startsWith(`${folder}${kind}terraform-provider-`)).toBe(true)
+            expect(href.startsWith(`${directory}${kind}terraform-provider-`)).toBe(true)
           }
         }
       }),
     )
   })
 
-  it('lead to nothing where there is no file', () => {
+  it('the link to a missing signature has "none" in place of a digest', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
     const id = { address, version: assertVersion('1.0.0'), platform: parsePlatform('linux_amd64') }
     expect(downloadLinks(id, { sums: digest })).toEqual({
@@ -94,14 +94,14 @@ describe('the links of a download document', () => {
   })
 })
 
-it('the services of our own host are those of an origin, relative to the discovery document', () => {
+it('service URLs are relative to the discovery document, and point to the given origin', () => {
   const { providers, modules } = discoveryLinks(parseHostname('registry.example.test:8443'), '../')
   const discovery = 'https://mirror.example/behind/.well-known/terraform.json'
   expect(new URL(providers, discovery).pathname).toBe('/behind/v1/providers/registry.example.test%3A8443/')
   expect(new URL(modules, discovery).pathname).toBe('/behind/v1/modules/registry.example.test%3A8443/')
 })
 
-it('the base paths end with the slash that clients need', () => {
+it("the protocols' base paths end with the slash that clients need", () => {
   expect(PROVIDER_REGISTRY_BASE).toMatch(/^\/.*\/$/)
   expect(NETWORK_MIRROR_BASE).toMatch(/^\/.*\/$/)
 })

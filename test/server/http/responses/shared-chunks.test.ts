@@ -19,13 +19,13 @@ function create() {
   return { get, reads }
 }
 
-test('a chunk is read again only after its buffer was needed for another one', async () => {
+test('a cached chunk is read again only after its buffer was reused for another chunk', async () => {
   const { get, reads } = create()
   for (const key of 'abcadab') (await get(key))[Symbol.dispose]()
   expect(reads.join('')).toBe('abcdb')
 })
 
-test('a failed read fails all who wait for it, and is not remembered', async () => {
+test('a failed chunk read rejects all its waiters, and is not cached', async () => {
   const { get, reads } = create()
   const failed = { status: 'rejected' }
   expect(await Promise.allSettled([get('bad'), get('bad')])).toMatchObject([failed, failed])
@@ -33,14 +33,14 @@ test('a failed read fails all who wait for it, and is not remembered', async () 
   expect(reads).toHaveLength(2)
 })
 
-test('the limit on reservations counts chunks, not their users', async () => {
+test('several users of one chunk count only once toward the reservation limit', async () => {
   const [a, b, c, again] = await Promise.all([...'abca'].map(create().get))
   expect([a, b, c, again].map((chunk) => chunk?.reserve())).toEqual([true, true, false, true])
   b?.[Symbol.dispose]()
   expect(c?.reserve()).toBe(true)
 })
 
-test('in any order of uses, nobody waits forever, no chunk changes while it is used, and no buffer is lost', async () => {
+test('random chunk use never deadlocks, overwrites a chunk in use or leaks a buffer', async () => {
   const use = fc.record({ key: fc.constantFrom(...'abcde', 'bad', undefined), turns: fc.nat(3) })
   const property = fc.asyncProperty(fc.array(fc.array(use)), async (downloads) => {
     const { get } = create()

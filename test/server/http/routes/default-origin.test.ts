@@ -20,14 +20,17 @@ const MODULE_PATHS = [
   `acme/net/aws/1.0.0/archives/${DIGEST}/module.tar.gz`,
 ].map((path) => ['/v1/modules/', path] as const)
 
-describe.each([...PROVIDER_PATHS, ...MODULE_PATHS])('%s%s', (base, path) => {
-  it('gets the default origin', () => {
+describe.each([...PROVIDER_PATHS, ...MODULE_PATHS])('the registry path %s%s', (base, path) => {
+  it('gets the default origin inserted if it names no origin', () => {
     expect(addDefaultOrigin(base + path, () => ORIGIN)).toBe(`${base}registry.example.test%3A8443/${path}`)
   })
 
-  it.each(['registry.terraform.io', 'localhost', 'host.example:8443'])('stays as it is below %s', (host) => {
-    expect(addDefaultOrigin(`${base}${host}/${path}`, () => ORIGIN)).toBe(`${base}${host}/${path}`)
-  })
+  it.each(['registry.terraform.io', 'localhost', 'host.example:8443'])(
+    'is unchanged if it already names the origin %s',
+    (host) => {
+      expect(addDefaultOrigin(`${base}${host}/${path}`, () => ORIGIN)).toBe(`${base}${host}/${path}`)
+    },
+  )
 })
 
 it.each([
@@ -37,6 +40,6 @@ it.each([
   '/v1/providers/acme/widget',
   '/v1/modules/acme/net/aws',
   '/v1/modules/acme/net/aws/1.0.0',
-])('%s is no question of a registry protocol, and stays as it is', (path) => {
+])('%s is not a registry protocol path, so no default origin is added', (path) => {
   expect(addDefaultOrigin(path, () => ORIGIN)).toBe(path)
 })

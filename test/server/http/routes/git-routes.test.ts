@@ -40,22 +40,22 @@ async function connectTo(server: Server): Promise<{ client: Socket; accepted: So
   return { client, accepted }
 }
 
-/** Returns a function that tells the number of this turn of the event loop. */
-function countTurns(): () => number {
-  let turn = 0
+/** Returns a function that returns the number of the current event loop tick. */
+function countTicks(): () => number {
+  let tick = 0
   let next = setImmediate(function count() {
-    turn++
+    tick++
     next = setImmediate(count)
   })
   onTestFinished(() => clearImmediate(next))
-  return () => turn
+  return () => tick
 }
 
 async function* endless(): AsyncGenerator<Buffer> {
   for (;;) yield Buffer.alloc(65_536)
 }
 
-it('the connection of a client that takes nothing more of its pack is closed', async () => {
+it('the connection is closed if a git client stops reading its pack', async () => {
   const ended = Promise.withResolvers<string>()
   const answer: Repositories['answer'] = (_view, _address, _request, send) =>
     send(endless()).catch(() => ended.resolve('ended'))
@@ -64,7 +64,7 @@ it('the connection of a client that takes nothing more of its pack is closed', a
   expect(await ended.promise).toBe('ended')
 })
 
-it('a client that leaves during the fetch does not keep its repository in use', async () => {
+it('a git client that disconnects during the fetch does not keep its repository in use', async () => {
   const fetch = Promise.withResolvers<'miss'>()
   const state = { isFetching: false, hasEnded: false }
   const server = await serve({
@@ -86,28 +86,28 @@ it('a client that leaves during the fetch does not keep its repository in use', 
   await expect.poll(() => state.hasEnded).toBe(true)
 })
 
-it('clients that clone at once take turns in the event loop at every step, so that documents come in between', async () => {
-  const turn = countTurns()
-  const turns: number[] = []
+it('each step of concurrent clones runs in its own event loop tick, so other requests can run between', async () => {
+  const tick = countTicks()
+  const ticks: number[] = []
   const fetch = Promise.withResolvers<'miss'>()
-  const pieces = async function* () {
-    for (const piece of ['a', 'b', 'c']) {
-      turns.push(turn())
-      yield Buffer.from(piece)
+  const chunks = async function* () {
+    for (const chunk of ['a', 'b', 'c']) {
+      ticks.push(tick())
+      yield Buffer.from(chunk)
     }
   }
   const server = await serve({
     refresh: () => {
-      if (turns.push(turn()) === CLIENTS) fetch.resolve('miss')
+      if (ticks.push(tick()) === CLIENTS) fetch.resolve('miss')
       return fetch.promise
     },
-    answer: (_view, _address, _request, send) => send(pieces()),
+    answer: (_view, _address, _request, send) => send(chunks()),
   })
   const clients: Socket[] = []
   while (clients.length < CLIENTS) clients.push((await connectTo(server)).client)
   for (const client of clients) client.write(REFS)
-  await expect.poll(() => turns.length).toBe(CLIENTS * 4)
-  expect(new Set(turns).size).toBe(CLIENTS * 4)
+  await expect.poll(() => ticks.length).toBe(CLIENTS * 4)
+  expect(new Set(ticks).size).toBe(CLIENTS * 4)
 })
 
 const MIB = 1024 * 1024
@@ -133,7 +133,7 @@ async function* done(): AsyncGenerator<Buffer> {
   yield Buffer.from('done')
 }
 
-it('large requests share 32 MiB, a flood of them gets 503, and small ones pass meanwhile', async () => {
+it('large git requests share 32 MiB and get 503 in a flood, while small requests still succeed', async () => {
   const release = Promise.withResolvers<void>()
   const held = { now: 0, peak: 0 }
   const server = await serve({
@@ -167,8 +167,8 @@ it.each([
   ['too large after decompression', 'gzip', () => gzipSync(Buffer.alloc(17 * MIB)), /16 MiB/],
   ['cut off', 'gzip', () => gzipSync(Buffer.alloc(MIB)).subarray(0, -20), /damaged/],
 ])(
-  'a request that is %s is rejected with the reason, and keeps no share of the total',
-  async (_, encoding, create, says) => {
+  'a git request that is %s gets 400 with the reason, and releases its memory',
+  async (_, encoding, create, message) => {
     const server = await serve({ answer: (_view, _address, _request, send) => send(done()) })
     const agent = new Agent({ keepAlive: true, maxSockets: 1 })
     onTestFinished(() => agent.destroy())
@@ -176,7 +176,7 @@ it.each([
     for (let round = 0; round < 2; round++)
       expect(await post(server, body, { agent, encoding })).toMatchObject({
         status: 400,
-        text: expect.stringMatching(says),
+        text: expect.stringMatching(message),
       })
     expect(await post(server, gzipSync(Buffer.alloc(MIB)), { agent })).toMatchObject({ status: 200 })
   },

@@ -32,35 +32,35 @@ beforeEach(async () => {
 })
 afterEach(() => stack.disposeAsync())
 
-describe('health', () => {
-  it('the process answers, whatever it is doing', async () => {
+describe('health routes', () => {
+  it('/healthz returns 200 while starting, ready or draining', async () => {
     for (lifecycle of STAGES) {
-      const answer = await fetch(`${url}/healthz`)
-      expect([answer.status, await answer.json()]).toEqual([200, { status: 'ok' }])
+      const response = await fetch(`${url}/healthz`)
+      expect([response.status, await response.json()]).toEqual([200, { status: 'ok' }])
     }
   })
 
-  it('it is ready only between start and stop', async () => {
+  it('/readyz returns 200 when ready, and 503 while starting or draining', async () => {
     const statuses: unknown[] = []
     for (lifecycle of STAGES) {
-      const answer = await fetch(`${url}/readyz`)
-      statuses.push(answer.status, await answer.json())
+      const response = await fetch(`${url}/readyz`)
+      statuses.push(response.status, await response.json())
     }
     expect(statuses).toEqual([503, { status: 'starting' }, 200, { status: 'ready' }, 503, { status: 'draining' }])
   })
 
-  it('metrics are in the format that Prometheus reads', async () => {
-    const answer = await fetch(`${url}/metrics`)
-    expect(answer.headers.get('content-type')).toMatch(/^text\/plain; version=0\.0\.4/)
-    expect(await answer.text()).toContain('# TYPE terramirror_requests_total counter')
+  it('/metrics uses the Prometheus text format', async () => {
+    const response = await fetch(`${url}/metrics`)
+    expect(response.headers.get('content-type')).toMatch(/^text\/plain; version=0\.0\.4/)
+    expect(await response.text()).toContain('# TYPE terramirror_requests_total counter')
   })
 
   it.each(['/healthz', '/readyz', '/metrics'])(
-    'nobody on the way keeps %s, and HEAD tells its length',
+    '%s is sent with no-store, and HEAD returns its Content-Length',
     async (path) => {
       lifecycle = 'ready'
-      const answer = await fetch(`${url}${path}`)
-      expect(answer.headers.get('cache-control')).toBe('no-store')
+      const response = await fetch(`${url}${path}`)
+      expect(response.headers.get('cache-control')).toBe('no-store')
       const head = await fetch(`${url}${path}`, { method: 'HEAD' })
       expect(head.status).toBe(200)
       expect(Number(head.headers.get('content-length'))).toBeGreaterThan(0)

@@ -23,7 +23,7 @@ const PUBLISHED = `
 
 const manual = await Manual.open(new URL('../../../../', import.meta.url))
 
-test.each(PUBLISHED)('%s still opens, at a section that exists', async (path) => {
+test.each(PUBLISHED)('the published manual URL %s still leads to an existing page and section', async (path) => {
   const text = (await manual.read(path))?.toString() ?? ''
   expect(text).toMatch(/^# /)
   const [, section] = currentPath(path).split('#')

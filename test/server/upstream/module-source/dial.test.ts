@@ -47,7 +47,7 @@ async function expectEcho(socket: Socket): Promise<void> {
 const startTestProxy = (options: { tls?: boolean } = {}): Promise<TestProxy> =>
   startProxy((server.address() as AddressInfo).port, options)
 
-describe('createDial', () => {
+describe('the TCP dialer for git', () => {
   it.each([
     ['http', false],
     ['https', true],
@@ -65,7 +65,7 @@ describe('createDial', () => {
     expect(proxy.asked).toEqual(['user:p@ss@git.example.test:2222', 'git.example.test:2222'])
   })
 
-  it('trusts only proxies with a certificate for their name from a known authority', async () => {
+  it('trusts an https proxy only if its certificate has its name and comes from a known CA', async () => {
     await using proxy = await startTestProxy({ tls: true })
     const roots = createTrustedRoots([], new Map())
     await expect(dial(`https://localhost:${proxy.port}`, { roots })).rejects.toMatchObject({
@@ -83,14 +83,14 @@ describe('createDial', () => {
     await expect(dial(`http://localhost:${proxy.port}`)).rejects.toThrow(`Proxy response (${status})`)
   })
 
-  it('does not wait forever for a proxy that never answers', async () => {
+  it('times out if a proxy never responds', async () => {
     await using proxy = await startTestProxy()
     proxy.status = 0
     const dialing = dial(`http://localhost:${proxy.port}`, { connectTimeoutMs: 100 })
     await expect(dialing).rejects.toMatchObject({ code: 'UND_ERR_HEADERS_TIMEOUT' })
   })
 
-  it('connects directly to hosts without a proxy, under the address rules of the origin', async () => {
+  it('connects directly without a proxy, and blocks private addresses unless they are allowed', async () => {
     const { port } = server.address() as AddressInfo
     const options = { proxies: createProxySelector(undefined), roots: createTrustedRoots([], new Map()) }
     const url = new URL(`https://127.0.0.1:${port}/a.git`)

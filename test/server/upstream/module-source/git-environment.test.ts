@@ -6,9 +6,12 @@ import { expect, test } from 'vitest'
 import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
 import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
 
-test('git trusts the authorities of SSL_CERT_FILE, of the system and of the configuration', async () => {
+test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', async () => {
   const [system, configured] = [await createTestAuthority(), await createTestAuthority()]
-  await using folder = await SourceFolder.make({ 'system.pem': system.caPem, 'work/configured.pem': configured.caPem })
+  await using directory = await SourceFolder.make({
+    'system.pem': system.caPem,
+    'work/configured.pem': configured.caPem,
+  })
   const module = new URL('../../../../src/server/upstream/git/git-environment.ts', import.meta.url).href
   // Node.js reads SSL_CERT_FILE once, so this needs a process of its own.
   const script = `
@@ -18,10 +21,10 @@ test('git trusts the authorities of SSL_CERT_FILE, of the system and of the conf
     const proxy = { credentials: 'a:b', port: 1 }
     await makeGitEnvironment({ directory: '.', proxy, credentials: new Map(), ca, userAgent: 'test', allowFile: false })`
   await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], {
-    cwd: join(folder.path, 'work'),
-    env: { ...process.env, SSL_CERT_FILE: join(folder.path, 'system.pem') },
+    cwd: join(directory.path, 'work'),
+    env: { ...process.env, SSL_CERT_FILE: join(directory.path, 'system.pem') },
   })
-  const trusted = await readFile(join(folder.path, 'work/ca.pem'), 'utf8')
+  const trusted = await readFile(join(directory.path, 'work/ca.pem'), 'utf8')
   for (const { caPem } of [system, configured]) expect(trusted).toContain(caPem.trim())
   expect(trusted.match(/BEGIN CERTIFICATE/g)?.length).toBeGreaterThan(100)
 })

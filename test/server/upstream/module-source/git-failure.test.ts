@@ -5,13 +5,13 @@ import { firstComplaint, gitError } from '../../../../src/server/upstream/git/gi
 const REASON = 'server certificate verification failed'
 const STDERR = `fatal: unable to access 'https://git.test/a/b/?secret': ${REASON}. CAfile: /tmp/work/ca.pem CRLfile: none`
 
-test('an untrusted git host is reported with the key that applies, and without temporary paths', () => {
+test("the error for a git host's untrusted certificate names the caFile setting, and no temporary path", () => {
   expect(gitError(new GitFailed(STDERR), new URL('https://git.test/a/b'), undefined)).toMatchObject({
     code: 'UPSTREAM_TLS',
     message: expect.stringMatching(`trusted: ${REASON} \\(https://git.test/a/b\\).* hosts.git.test.caFile`),
   })
 })
 
-test('a URL is removed from between its quotes', () => {
+test("a quoted URL in git's stderr is redacted", () => {
   expect(firstComplaint(STDERR)).toContain("access '(URL)': server")
 })

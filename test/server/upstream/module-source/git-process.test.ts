@@ -9,42 +9,42 @@ import { CONTEXT, ENDLESS, readPids, script } from './git-script.ts'
 
 const OPTIONS = { ...CONTEXT, signal: new AbortController().signal }
 
-describe.runIf(hasPrograms('git'))('a git', () => {
-  test('loses nothing of its input and output, however many start at once', async () => {
+describe.runIf(hasPrograms('git'))('a git subprocess', () => {
+  test('loses no input or output when many git processes start concurrently', async () => {
     const inputs = Array.from({ length: 40 }, (_, index) => `line ${index}\n`.repeat(index * 1_000 + 1))
     const outputs = await Promise.all(inputs.map((input) => runGit(['stripspace'], { ...OPTIONS, input })))
     expect(outputs.map((output, index) => String(output) === inputs[index])).not.toContain(false)
   })
 
-  test('loses nothing that it prints at once, while this process is busy', async () => {
+  test("loses no early output while the server's event loop is blocked", async () => {
     await runGit(['version'], OPTIONS)
     const running = runGit(['version'], OPTIONS)
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200)
     expect(String(await running)).toMatch(/^git version /)
   })
 
-  test('keeps its output for a reader that comes after its exit', async () => {
+  test('keeps its output readable after git has exited', async () => {
     await using git = await startGit(script('echo out; echo err >&2; exit 3'), OPTIONS)
     expect(await git.exit).toMatchObject({ code: 3, stderr: 'err\n' })
     expect(await text(git.output)).toBe('out\n')
   })
 
-  test('gets its arguments as they are', async () => {
+  test('receives its arguments without shell expansion', async () => {
     const value = ' $(echo x) `id` $HOME * "\' \\\n; '
     expect(String(await runGit(['-c', `a.b=${value}`, 'config', 'a.b'], OPTIONS))).toBe(`${value}\n`)
   })
 
-  test('gets neither the variables of the server nor the channel of the launcher', async () => {
+  test("inherits neither the server's environment variables nor the launcher's IPC channel", async () => {
     const seen = String(await runGit(script('env; test -e /proc/$$/fd/3 || echo no channel'), OPTIONS))
     expect(seen).not.toMatch(/^(?:NODE_|VITEST|HOME=)/m)
     expect(seen).toContain('no channel\n')
   })
 
-  test('has a lower priority than the server', async () => {
+  test('runs at a lower CPU priority than the server', async () => {
     expect(Number(await runGit(script('nice'), OPTIONS))).toBe(Math.min(getPriority() + 10, 19))
   })
 
-  test('is killed with its programs by the signal', async () => {
+  test('is killed with its child processes when the abort signal fires', async () => {
     const controller = new AbortController()
     await using git = await startGit(ENDLESS, { ...CONTEXT, signal: controller.signal })
     const pids = await readPids(git.output)
@@ -54,33 +54,33 @@ describe.runIf(hasPrograms('git'))('a git', () => {
     await expect.poll(() => [pids.git, pids.child].filter(isRunning)).toEqual([])
   })
 
-  test('is killed by a signal that fires during its start', async () => {
+  test('is aborted by a signal that fires while git is starting', async () => {
     const controller = new AbortController()
     const running = runGit(ENDLESS, { ...CONTEXT, signal: controller.signal })
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
   })
 
-  test('has ended when it is disposed of', async () => {
+  test('is no longer running once it has been disposed of', async () => {
     const git = await startGit(ENDLESS, OPTIONS)
     const pids = await readPids(git.output)
     await git[Symbol.asyncDispose]()
     expect(isRunning(pids.git)).toBe(false)
   })
 
-  test('leaves no program behind when it exits', async () => {
+  test('leaves no child process behind when git exits', async () => {
     const pid = Number(await runGit(script('sleep 600 & echo $!'), OPTIONS))
     await expect.poll(() => isRunning(pid)).toBe(false)
   })
 
-  test('that the system kills says nothing about the repository', async () => {
+  test('fails with GIT_UNAVAILABLE, not a repository error, if the system kills git', async () => {
     await expect(runGit(script('kill -9 $PPID'), OPTIONS)).rejects.toMatchObject({
       code: 'GIT_UNAVAILABLE',
       message: expect.stringContaining('it was killed (SIGKILL)'),
     })
   })
 
-  test('whose folder is gone is not taken for one that is not installed', async () => {
+  test('fails with GIT_UNAVAILABLE, not "git is not installed", if its working directory is missing', async () => {
     await expect(runGit(['version'], { ...OPTIONS, cwd: '/nonexistent' })).rejects.toMatchObject({
       code: 'GIT_UNAVAILABLE',
     })

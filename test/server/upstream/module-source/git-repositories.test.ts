@@ -45,7 +45,7 @@ afterAll(async () => {
   await work[Symbol.asyncDispose]()
 })
 
-function repositories(more: Partial<ConstructorParameters<typeof GitRepositories>[0]> = {}): GitRepositories {
+function createFetcher(more: Partial<ConstructorParameters<typeof GitRepositories>[0]> = {}): GitRepositories {
   return new GitRepositories({
     urlRules: () => undefined,
     dial: () => Promise.reject(new Error('no network here')),
@@ -68,8 +68,8 @@ function repositories(more: Partial<ConstructorParameters<typeof GitRepositories
   })
 }
 
-function open(location: string, more: Parameters<typeof repositories>[0] = {}): Promise<ModuleTree> {
-  return repositories(more).open(parseRemoteSource(location) as GitSource, AbortSignal.timeout(30_000))
+function open(location: string, more: Parameters<typeof createFetcher>[0] = {}): Promise<ModuleTree> {
+  return createFetcher(more).open(parseRemoteSource(location) as GitSource, AbortSignal.timeout(30_000))
 }
 
 async function contents(tree: ModuleTree): Promise<Record<string, string>> {
@@ -82,7 +82,7 @@ async function contents(tree: ModuleTree): Promise<Record<string, string>> {
   return found
 }
 
-describe.runIf(hasPrograms('git'))('GitRepositories', () => {
+describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   it('reads files exactly as committed, without filters, line-ending or export rules', async () => {
     await using tree = await open(repository.source('?ref=v1.0.0'))
     expect(await contents(tree)).toEqual({
@@ -99,15 +99,15 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
   it.each([
     ['a tag, before a branch of the same name', '?ref=v1.0.0', () => first, false],
     ['an annotated tag', '?ref=v2.0.0', () => second, false],
-    ['a tag by more of its name', '?ref=tags/v1.0.0', () => first, false],
-    ['a tag by its whole name', '?ref=refs/tags/v1.0.0', () => first, false],
+    ['a tag with the prefix tags/', '?ref=tags/v1.0.0', () => first, false],
+    ['a tag by its full name', '?ref=refs/tags/v1.0.0', () => first, false],
     ['a branch', '?ref=main', () => second, true],
     ['a branch with a slash', '?ref=feature/x', () => second, true],
-    ['a branch by its whole name', '?ref=refs/heads/v1.0.0', () => second, true],
-    ['a branch as a clone names it', '?ref=origin/feature/x', () => second, true],
-    ['the default branch as a clone names it', '?ref=origin/HEAD', () => second, true],
+    ['a branch by its full name', '?ref=refs/heads/v1.0.0', () => second, true],
+    ['a branch with the prefix origin/', '?ref=origin/feature/x', () => second, true],
+    ['origin/HEAD', '?ref=origin/HEAD', () => second, true],
     ['no ref', '', () => second, true],
-  ])('finds %s', async (_, query, commit, moving) => {
+  ])('resolves the commit for %s', async (_, query, commit, moving) => {
     await using tree = await open(repository.source(query))
     expect(tree.revision).toEqual({ kind: 'commit', commit: commit(), moving })
   })
@@ -127,17 +127,17 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
   })
 
   it('returns the current commit of a tag or branch, and undefined for a commit', async () => {
-    const ask = (query: string) =>
-      repositories().currentCommit(
+    const currentCommit = (query: string) =>
+      createFetcher().currentCommit(
         parseRemoteSource(repository.source(query)) as GitSource,
         AbortSignal.timeout(30_000),
       )
-    expect(await ask('?ref=v1.0.0')).toBe(first)
-    expect(await ask('?ref=main')).toBe(second)
-    expect(await ask(`?ref=${first}`)).toBeUndefined()
+    expect(await currentCommit('?ref=v1.0.0')).toBe(first)
+    expect(await currentCommit('?ref=main')).toBe(second)
+    expect(await currentCommit(`?ref=${first}`)).toBeUndefined()
   })
 
-  it('names a ref that does not exist', async () => {
+  it('fails with an error that names the ref if the ref does not exist', async () => {
     await expect(open(repository.source('?ref=v9'))).rejects.toMatchObject({
       code: 'UPSTREAM_INVALID',
       message: expect.stringContaining('no tag, branch or commit "v9"'),
@@ -166,7 +166,7 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
     ])
   })
 
-  it('accepts odd dates and names in old histories, and refuses dangerous objects', async () => {
+  it('accepts malformed dates and authors in old commits, but rejects a tree that contains .GIT', async () => {
     await using odd = await GitRepository.make()
     const tree = (await odd.commit({ 'main.tf': '# odd\n' })) && odd.git('rev-parse', 'HEAD^{tree}')
     const write = (type: string, body: string) => {
@@ -188,7 +188,7 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
     })
   })
 
-  it('refuses a submodule without a URL, as clients do', async () => {
+  it('rejects a submodule without a URL, as Terraform does', async () => {
     await using stray = await GitRepository.make()
     await stray.folder.write({ 'main.tf': '# stray\n' })
     stray.git('update-index', '--add', '--cacheinfo', `160000,${first},nested`)
@@ -199,7 +199,7 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
     })
   })
 
-  it('refuses repositories above the limits, and leaves nothing behind', async () => {
+  it('rejects repositories over the file or size limit, and leaves no temporary files', async () => {
     await expect(open(repository.source(), { limits: { ...LIMITS, files: 2 } })).rejects.toThrow(/more than 2 files/)
     await expect(open(repository.source(), { limits: { ...LIMITS, unpackedBytes: 9 } })).rejects.toThrow(
       /more than 9 bytes/,
@@ -208,7 +208,7 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])
   })
 
-  it('says whether git or ssh is not installed', async () => {
+  it('reports that git or ssh is not installed', async () => {
     vi.stubEnv('PATH', '/nonexistent')
     try {
       await expect(open(repository.source())).rejects.toMatchObject({
@@ -229,16 +229,16 @@ describe.runIf(hasPrograms('git'))('GitRepositories', () => {
     }
   })
 
-  it('refuses repositories on this machine outside tests', async () => {
+  it('rejects file:// repositories unless allowFile is set', async () => {
     await expect(open(repository.source(), { allowFile: false })).rejects.toMatchObject({
       code: 'MODULE_SOURCE_REFUSED',
       fields: { scheme: 'git::file' },
     })
   })
 
-  it('stops at once with all its processes when the signal fires', async () => {
+  it('stops a fetch when the abort signal fires, and leaves no temporary files', async () => {
     const controller = new AbortController()
-    const running = repositories().open(parseRemoteSource(repository.source()) as GitSource, controller.signal)
+    const running = createFetcher().open(parseRemoteSource(repository.source()) as GitSource, controller.signal)
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])

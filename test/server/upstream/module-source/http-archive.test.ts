@@ -20,14 +20,14 @@ beforeEach(async () => {
 })
 afterEach(() => work[Symbol.asyncDispose]())
 
-/** A client that returns these pieces and records the requests. */
-function clientOf(pieces: readonly ArchivePiece[], asked: unknown[] = []): OriginClient {
+/** A client that returns these chunks and records the requests. */
+function stubClient(chunks: readonly ArchivePiece[], requests: unknown[] = []): OriginClient {
   const stream = async function* () {
-    yield* pieces
+    yield* chunks
   }
   return {
     openArchive: async (request) => {
-      asked.push({ url: String(request.url), trusted: request.trusted, maxBytes: request.maxBytes })
+      requests.push({ url: String(request.url), trusted: request.trusted, maxBytes: request.maxBytes })
       return Object.assign(stream(), { size: undefined })
     },
     fetchDocument: () => Promise.reject(new Error('not asked here')),
@@ -53,19 +53,19 @@ async function contents(tree: ModuleTree): Promise<Record<string, string>> {
   return found
 }
 
-const bytes = (piece: Uint8Array): ArchivePiece => ({ kind: 'bytes', bytes: Buffer.from(piece) })
+const bytes = (chunk: Uint8Array): ArchivePiece => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
 
-async function archiveOf(files: Files): Promise<Buffer> {
-  await using folder = await SourceFolder.make(files)
-  return folder.run('tar', '-cz', 'top')
+async function createArchive(files: Files): Promise<Buffer> {
+  await using directory = await SourceFolder.make(files)
+  return directory.run('tar', '-cz', 'top')
 }
 
-describe('openHttpArchive', () => {
-  it('returns the files and the digest of the download, and deletes its temporary files when disposed of', async () => {
-    const archive = await archiveOf(FILES)
-    const asked: unknown[] = []
-    const tree = await open('https://h.test/x?archive=tgz&token=a%2Fb', clientOf([bytes(archive)], asked), true)
-    expect(asked).toEqual([{ url: 'https://h.test/x?token=a%2Fb', trusted: true, maxBytes: LIMITS.downloadBytes }])
+describe('openHttpModuleArchive', () => {
+  it("returns the archive's files and digest, and deletes its temporary files on disposal", async () => {
+    const archive = await createArchive(FILES)
+    const requests: unknown[] = []
+    const tree = await open('https://h.test/x?archive=tgz&token=a%2Fb', stubClient([bytes(archive)], requests), true)
+    expect(requests).toEqual([{ url: 'https://h.test/x?token=a%2Fb', trusted: true, maxBytes: LIMITS.downloadBytes }])
     expect(tree.revision).toEqual({ kind: 'archive', digest: createHash('sha256').update(archive).digest('hex') })
     const expected = { 'top/main.tf': '# main\n', 'top/sub/a.tf': '# a\n', 'top/sub/link.tf': '# main\n' }
     expect(await contents(tree)).toEqual(expected)
@@ -74,28 +74,28 @@ describe('openHttpArchive', () => {
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])
   })
 
-  it('leaves out the top folder if the location ends in //*', async () => {
-    await using tree = await open('https://h.test/x.tgz//*/sub', clientOf([bytes(await archiveOf(FILES))]))
+  it("strips the archive's top directory if the source's subdirectory starts with //*", async () => {
+    await using tree = await open('https://h.test/x.tgz//*/sub', stubClient([bytes(await createArchive(FILES))]))
     expect([...tree.files.keys()]).toEqual(['main.tf', 'sub/a.tf', 'sub/link.tf'])
   })
 
-  it('starts from the beginning when the download restarts', async () => {
-    const archive = await archiveOf(FILES)
-    const pieces = [bytes(Buffer.alloc(50_000)), { kind: 'restart' } as const, bytes(archive)]
+  it('discards the bytes received so far when the download restarts', async () => {
+    const archive = await createArchive(FILES)
+    const chunks = [bytes(Buffer.alloc(50_000)), { kind: 'restart' } as const, bytes(archive)]
     const sum = createHash('md5').update(archive).digest('hex')
-    await using tree = await open(`https://h.test/x.tgz?checksum=md5:${sum}`, clientOf(pieces))
+    await using tree = await open(`https://h.test/x.tgz?checksum=md5:${sum}`, stubClient(chunks))
     expect([...tree.files.keys()]).toHaveLength(3)
   })
 
-  it('checks the checksum that the registry states', async () => {
-    const archive = await archiveOf(FILES)
+  it('verifies the archive against the checksum in its source URL', async () => {
+    const archive = await createArchive(FILES)
     for (const algorithm of ['md5', 'sha1', 'sha256', 'sha512']) {
       const sum = createHash(algorithm).update(archive).digest('hex')
-      await using tree = await open(`https://h.test/x.tgz?checksum=${sum}`, clientOf([bytes(archive)]))
+      await using tree = await open(`https://h.test/x.tgz?checksum=${sum}`, stubClient([bytes(archive)]))
       expect(tree.files.size).toBe(3)
       const wrong = open(
         `https://h.test/x.tgz?checksum=${algorithm}:${sum.replace(/./g, '0')}`,
-        clientOf([bytes(archive)]),
+        stubClient([bytes(archive)]),
       )
       await expect(wrong).rejects.toMatchObject({ code: 'CHECKSUM_MISMATCH', fields: { actual: sum } })
     }
@@ -104,8 +104,8 @@ describe('openHttpArchive', () => {
   it.each([
     ['a web page', [bytes(Buffer.from('<html>'))], 'MODULE_INVALID'],
     ['nothing', [], 'MODULE_INVALID'],
-  ])('refuses %s, and leaves nothing behind', async (_, pieces, code) => {
-    await expect(open('https://h.test/x.tgz', clientOf(pieces))).rejects.toMatchObject({ code })
+  ])('rejects a download that contains %s, and leaves no temporary files', async (_, chunks, code) => {
+    await expect(open('https://h.test/x.tgz', stubClient(chunks))).rejects.toMatchObject({ code })
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])
   })
 })

@@ -4,14 +4,17 @@ import { Launcher } from '../../../../src/server/upstream/git/launcher/launcher.
 import { childrenOf } from '../../../fixtures/processes.ts'
 import { CONTEXT, ENDLESS, readPids, script } from './git-script.ts'
 
-/* `launcher-server.ts killed | no-files`: a server that meets this fault while it starts git. It prints what it has seen as JSON. */
+/**
+ * `launcher-server.ts killed | no-files` simulates a server that hits this fault while it starts git. It prints its
+ * observations as JSON.
+ */
 
 const launcher = new Launcher({ idleMs: 600_000, replyMs: 600_000 })
 
 async function getKilled(): Promise<void> {
   const pids = await readPids((await launcher.start(ENDLESS, CONTEXT)).output)
   void launcher.start(ENDLESS, CONTEXT)
-  // Without a turn of the event loop, so that the launcher waits in vain for this process to take a socket.
+  // Block the event loop, so that the launcher waits in vain for this process to take a socket.
   while (childrenOf(pids.launcher).length < 2) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
   writeSync(1, JSON.stringify([...Object.values(pids), ...childrenOf(pids.launcher)]))
   process.kill(process.pid, 'SIGKILL')

@@ -14,7 +14,7 @@ afterEach(() => {
   vi.unstubAllEnvs()
 })
 
-/** A launcher with a git that runs. Its limits pass only when a test advances the time. */
+/** A launcher with a running git. Its timeouts expire only when a test advances the time. */
 async function setUp() {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
   const launcher = new Launcher(LIMITS)
@@ -41,20 +41,20 @@ async function runServer<Seen>(fault: 'killed' | 'no-files'): Promise<Seen> {
   return JSON.parse(await text(stdout))
 }
 
-describe.runIf(hasPrograms('git'))('the launcher', () => {
-  test('ends with all gits if the server is killed while a socket is on its way', async () => {
+describe.runIf(hasPrograms('git'))('the git launcher process', () => {
+  test('exits with all its git processes if the server is killed while a socket is being passed', async () => {
     const pids = await runServer<number[]>('killed')
     await expect.poll(() => pids.filter(isRunning)).toEqual([])
   })
 
-  test('fails only the git for which the server has no free file descriptor', async () => {
+  test('fails only the new git process if the server runs out of file descriptors', async () => {
     expect(await runServer('no-files')).toEqual({
       refused: expect.stringContaining('too many files are open'),
       earlier: 'whole',
     })
   })
 
-  test('stays while a git runs, exits when it is idle, and is started again', async () => {
+  test('stays alive while git runs, exits when idle, and restarts on demand', async () => {
     const { launcher, git, pids } = await setUp()
     await expectToWork(launcher)
     vi.advanceTimersByTime(2 * LIMITS.replyMs)
@@ -65,7 +65,7 @@ describe.runIf(hasPrograms('git'))('the launcher', () => {
     await expectToWork(launcher)
   })
 
-  test('leaves no git behind if it is killed, and is replaced', async () => {
+  test('leaves no git process behind if it is killed, and is replaced', async () => {
     const { launcher, git, pids } = await setUp()
     process.kill(pids.launcher, 'SIGKILL')
     await expect(git.exit).rejects.toThrow('has ended (SIGKILL)')
@@ -73,7 +73,7 @@ describe.runIf(hasPrograms('git'))('the launcher', () => {
     await expectToWork(launcher)
   })
 
-  test.each(['start', 'kill'])('is replaced if it hangs at a %s', async (request) => {
+  test.each(['start', 'kill'])('is replaced if it does not respond when told to %s git', async (request) => {
     const { launcher, git, pids } = await setUp()
     process.kill(pids.launcher, 'SIGSTOP')
     if (request === 'kill') git.kill()
@@ -84,7 +84,7 @@ describe.runIf(hasPrograms('git'))('the launcher', () => {
     await expectToWork(launcher)
   })
 
-  test('fails only the git that it cannot start', async () => {
+  test('keeps other git processes running if one cannot be started', async () => {
     const { launcher, git } = await setUp()
     await expect(launcher.start(['\0'], CONTEXT)).rejects.toMatchObject({ code: 'GIT_UNAVAILABLE' })
     git.kill()
@@ -92,7 +92,7 @@ describe.runIf(hasPrograms('git'))('the launcher', () => {
     vi.advanceTimersByTime(LIMITS.idleMs)
   })
 
-  test('does not load the agents of the server', async () => {
+  test("does not inherit the server's NODE_OPTIONS", async () => {
     vi.stubEnv('NODE_OPTIONS', '--require=/nonexistent')
     await expectToWork(new Launcher(LIMITS))
   })

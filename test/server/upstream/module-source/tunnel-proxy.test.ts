@@ -5,7 +5,7 @@ import { MirrorError } from '../../../../src/base/errors.ts'
 import type { Dial } from '../../../../src/server/upstream/git/dial.ts'
 import { TunnelProxy, type TunnelProxyOptions } from '../../../../src/server/upstream/git/tunnel-proxy.ts'
 
-/** Answers each piece: `reset` by a broken connection, `end` by an end, everything else by itself. */
+/** Resets the connection on `reset`, ends it on `end`, and echoes everything else. */
 const server = createServer((socket) => {
   socket.on('error', () => undefined)
   socket.on('data', (bytes: Buffer) => {
@@ -36,7 +36,7 @@ function start(options: Partial<TunnelProxyOptions> = {}): Promise<TunnelProxy> 
   })
 }
 
-/** Opens a tunnel; gives the socket and the first answer. */
+/** Opens a tunnel, and returns the socket and the proxy's status. */
 async function tunnel(proxy: TunnelProxy, login = proxy.credentials): Promise<{ socket: Socket; status: string }> {
   const socket = connect(proxy.port, '127.0.0.1')
   socket.on('error', () => undefined)
@@ -46,8 +46,8 @@ async function tunnel(proxy: TunnelProxy, login = proxy.credentials): Promise<{ 
   return { socket, status: String(bytes).slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length) }
 }
 
-describe('TunnelProxy', () => {
-  it('connects both sides, counts received bytes, and passes on the last ones', async () => {
+describe('GitEgressProxy', () => {
+  it('relays data in both directions up to the last byte, and counts the received bytes', async () => {
     const received: [string, number][] = []
     await using proxy = await start({ received: (host, bytes) => received.push([host, bytes]) })
     const { socket, status } = await tunnel(proxy)
@@ -64,12 +64,12 @@ describe('TunnelProxy', () => {
     socket.destroy()
   })
 
-  it('closes each side when the other one fails', async () => {
-    const dialled: Socket[] = []
+  it('closes one side of a tunnel when the other side is reset', async () => {
+    const dialed: Socket[] = []
     await using proxy = await start({
       dial: async (url) => {
         const socket = await dial(url)
-        dialled.push(socket)
+        dialed.push(socket)
         return socket
       },
     })
@@ -78,17 +78,17 @@ describe('TunnelProxy', () => {
     await once(broken.socket, 'close')
     const left = await tunnel(proxy)
     left.socket.resetAndDestroy()
-    await expect.poll(() => dialled.at(-1)?.destroyed).toBe(true)
+    await expect.poll(() => dialed.at(-1)?.destroyed).toBe(true)
   })
 
-  it('refuses clients without its password', async () => {
+  it('rejects clients without the proxy password with 407', async () => {
     await using proxy = await start({ dial: () => Promise.reject(new Error('must not be dialled')) })
     for (const login of ['terramirror:', 'terramirror:wrong', ':'])
       expect((await tunnel(proxy, login)).status).toBe('407')
     expect(proxy.failure).toBeUndefined()
   })
 
-  it('connects a program that carries the secrets of a host to that host only', async () => {
+  it('lets host-specific proxy credentials connect only to that host', async () => {
     await using proxy = await start()
     const allowed = await tunnel(proxy, proxy.credentialsFor(new URL('https://git.example.test/acme/net.git')))
     expect(allowed.status).toBe('200')
@@ -97,11 +97,11 @@ describe('TunnelProxy', () => {
       expect((await tunnel(proxy, proxy.credentialsFor(new URL(url)))).status).toBe('403')
   })
 
-  it('remembers why it refused a connection, and closes those that send too much or nothing', async () => {
-    const place = { host: 'git.example.test', upstreamUrl: 'https://git.example.test/', reason: 'no' }
+  it('records why it blocked a connection, and closes tunnels that are idle or over the size limit', async () => {
+    const fields = { host: 'git.example.test', upstreamUrl: 'https://git.example.test/', reason: 'no' }
     await using strict = await start({
       urlRules: () => {
-        throw new MirrorError('UPSTREAM_REFUSED', 'no', place)
+        throw new MirrorError('UPSTREAM_REFUSED', 'no', fields)
       },
     })
     expect((await tunnel(strict)).status).toBe('403')

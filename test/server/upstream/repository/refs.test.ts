@@ -3,7 +3,7 @@ import { compareRefs, parseRefs, releasesOf } from '../../../../src/server/upstr
 
 const [A, B, C] = ['a', 'b', 'c'].map((digit) => digit.repeat(40))
 
-it('reads refs as git lists them: default branch, annotated tags, nothing but branches and tags', () => {
+it('git ls-remote output is parsed into the default branch, branches and tags, ignoring other refs', () => {
   const refs = parseRefs(
     [
       'ref: refs/heads/main\tHEAD',
@@ -24,7 +24,7 @@ it('reads refs as git lists them: default branch, annotated tags, nothing but br
   expect([...releasesOf(refs)]).toEqual([['v1.0.0', C]])
 })
 
-it('follows branches and moving tags, and keeps release tags at their first commits', () => {
+it('an update follows branches and moving tags, but keeps release tags at their first commits', () => {
   const refs = (lines: Record<string, string | undefined>) =>
     parseRefs(
       Object.entries(lines)
