@@ -10,7 +10,7 @@ import { fileReply } from '../../fixtures/origin/reply.ts'
 import { PROGRAM } from '../../programs.ts'
 
 /** Both teams use the first host, and only the red team uses the second. */
-export const [SHARED_REGISTRY_HOST, RED_TEAM_REGISTRY_HOST, ISSUER_HOST] = DEFAULT_HOSTS
+export const [HOST, RED_HOST, ISSUER_HOST] = DEFAULT_HOSTS
 
 /** The token with this name. Every secret of these tests contains `planted`. */
 export function tokenOf(name: string): string {
@@ -45,9 +45,9 @@ export function twoTeams({ tokens, ...auth }: Record<string, unknown> & { tokens
       },
     },
     policies: {
-      red: policy(`${SHARED_REGISTRY_HOST}/acme`, `${SHARED_REGISTRY_HOST}/red`, `${RED_TEAM_REGISTRY_HOST}/*`),
-      blue: policy(`${SHARED_REGISTRY_HOST}/acme`, `${SHARED_REGISTRY_HOST}/blue`),
-      public: policy(`${SHARED_REGISTRY_HOST}/acme`),
+      red: policy(`${HOST}/acme`, `${HOST}/red`, `${RED_HOST}/*`),
+      blue: policy(`${HOST}/acme`, `${HOST}/blue`),
+      public: policy(`${HOST}/acme`),
     },
   }
 }
@@ -56,9 +56,8 @@ export function twoTeams({ tokens, ...auth }: Record<string, unknown> & { tokens
 export async function startTeamsOrigin(versions = ['1.0.0', '1.1.0']): Promise<TestOrigin> {
   const origin = await startOrigin()
   const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# net\n') })
-  for (const host of [SHARED_REGISTRY_HOST, RED_TEAM_REGISTRY_HOST])
-    origin.page(host, '/files/net.zip', fileReply(body, sha256))
-  for (const namespace of ['acme', 'red', 'blue', `${RED_TEAM_REGISTRY_HOST}/red`]) {
+  for (const host of [HOST, RED_HOST]) origin.page(host, '/files/net.zip', fileReply(body, sha256))
+  for (const namespace of ['acme', 'red', 'blue', `${RED_HOST}/red`]) {
     for (const version of versions) {
       await origin.publish({ provider: `${namespace}/widget`, version, platforms: ['linux_amd64', 'linux_arm64'] })
       origin.publishModule({ module: `${namespace}/net/aws`, version, location: '/files/net.zip' })
