@@ -15,7 +15,7 @@ export const NEIGHBOR = '10.58.0.1'
 export const PARENT_HOST = 'mirror.example.com'
 export const IMAGE_USER = 65532
 
-const ISOLATED_NETWORK_MODULE = new URL('../fixtures/lone-network.ts', import.meta.url)
+const ISOLATED_NETWORK_MODULE = new URL('../fixtures/isolated-network.ts', import.meta.url)
 
 const NETWORK = `
 ip link set lo up
@@ -77,8 +77,8 @@ export async function openPod(root: string, parentSocket: string, opened: AsyncD
     await once(child.stdout, 'data')
     return String(child.pid)
   }
-  const relay = `import { forward } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
-    await forward({ host: '0.0.0.0', port: 443 }, { path: process.argv[1] })
+  const relay = `import { forwardConnections } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
+    await forwardConnections({ host: '0.0.0.0', port: 443 }, { path: process.argv[1] })
     console.log()`
   const neighbor = await openNetwork(process.execPath, '--input-type=module', '-e', relay, parentSocket)
   const pod = await openNetwork('sh', '-c', 'echo; exec cat')
