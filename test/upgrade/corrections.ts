@@ -1,7 +1,7 @@
 /** The release that the working tree is compared with. */
 export const PREVIOUS_RELEASE = '2db78cd'
 
-/** A wrong result of a release that a later one has corrected. An upgrade note is no reason for an entry. */
+/** A wrong result of a release that a later one has corrected. An upgrade note alone does not justify an entry. */
 export interface Correction {
   readonly release: string
   /** Matches `SCRIPT: DIFFERENCE`. */

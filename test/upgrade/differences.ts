@@ -9,13 +9,13 @@ export interface Outcome {
   readonly requests: Readonly<Record<string, string>>
 }
 
-/** One line for each change that a script could notice. New JSON keys and new lines of output are no change. */
+/** One line for each change that a script could notice. New JSON keys and new lines of output are ignored. */
 export function listDifferences(before: Outcome, after: Outcome): string[] {
-  const ofSteps = before.steps.flatMap((step, index) =>
+  const stepDifferences = before.steps.flatMap((step, index) =>
     compareRuns(step, after.steps[index] as Run).map((text) => `${step.command}: ${text}`),
   )
   return [
-    ...ofSteps,
+    ...stepDifferences,
     ...compareRecords(before.files, after.files).map((text) => `file ${text}`),
     ...compareRecords(before.requests, after.requests).map((text) => `origin: ${text}`),
   ]

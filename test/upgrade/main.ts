@@ -17,10 +17,10 @@ import { PUBLISHER_SCRIPTS } from './scripts/publisher.ts'
 import { type Builds, runWithBoth, TOOLS } from './stage.ts'
 
 const SCRIPTS = [...OPERATOR_SCRIPTS, ...CLIENT_SCRIPTS, ...PUBLISHER_SCRIPTS]
-/** The first one with `exec` and in-house origins, which the scripts take for granted. */
+/** The first release with `exec` and in-house origins, which the scripts require. */
 const OLDEST_RELEASE = 'f97ebda'
 
-interface Verdict {
+interface CheckResult {
   readonly result: 'passed' | 'FAILED' | 'skipped'
   readonly lines: readonly string[]
 }
@@ -57,7 +57,7 @@ async function compareReleases(names: readonly string[], { from, to }: { from: s
   const limit = new ConcurrencyLimit(Math.min(6, availableParallelism() + 1))
   const report = async (script: Script): Promise<void> => {
     const { result, lines } = await check(script, commit, builds).catch(
-      (error: Error): Verdict => ({ result: 'FAILED', lines: [String(error.stack)] }),
+      (error: Error): CheckResult => ({ result: 'FAILED', lines: [String(error.stack)] }),
     )
     counts[result] += 1
     console.log([`${result.padEnd(7)} ${script.name}`, ...lines].join('\n').replaceAll('\n', '\n          '))
@@ -70,7 +70,7 @@ async function compareReleases(names: readonly string[], { from, to }: { from: s
     )
 }
 
-async function check(script: Script, commit: string, builds: Builds): Promise<Verdict> {
+async function check(script: Script, commit: string, builds: Builds): Promise<CheckResult> {
   const { name, steps, since, brokenIn } = script
   if (since && !includes(commit, since)) return { result: 'skipped', lines: [`It uses features of ${since}.`] }
   const words = steps.replaceAll(/\b(?:api|fetch) /g, 'curl ').split(/[\s'"=]/)
@@ -88,23 +88,23 @@ async function check(script: Script, commit: string, builds: Builds): Promise<Ve
   const differences = listDifferences(before, after)
   const isKnownBroken = brokenIn !== undefined && resolveCommit(brokenIn) === commit
   const problems = [
-    ...(isKnownBroken ? [] : listSurprises(before, 'earlier')),
+    ...(isKnownBroken ? [] : listUnexpectedResults(before, 'earlier')),
     ...differences.filter((text) => !explain(text)),
   ]
-  const surprises = listSurprises(after, 'later')
-  if (problems.length > 0) return { result: 'FAILED', lines: [...problems, ...surprises] }
+  const unexpected = listUnexpectedResults(after, 'later')
+  if (problems.length > 0) return { result: 'FAILED', lines: [...problems, ...unexpected] }
   const reasons = new Set(differences.map((text) => `Corrected: ${explain(text)?.reason}`))
   return {
     result: 'passed',
     lines: [
       ...reasons,
-      ...(surprises.length > 0 ? [`Unchanged, but it worked before ${brokenIn} and still fails.`] : []),
+      ...(unexpected.length > 0 ? [`Unchanged, but it worked before ${brokenIn} and still fails.`] : []),
     ],
   }
 }
 
 /** The steps that did not end as their script expects, with the end of their output. */
-function listSurprises({ steps }: Outcome, which: string): string[] {
+function listUnexpectedResults({ steps }: Outcome, which: string): string[] {
   return steps
     .filter(
       ({ command, code, stdout }) =>

@@ -4,9 +4,9 @@ import type { Files } from '../server/in-house/in-house-fixture.ts'
 export interface Script {
   readonly name: string
   /**
-   * One shell command in each line, with the functions of `stage.ts`. Each starts in the checkout, and must succeed
-   * unless it ends with `# fails`. Its standard output is compared by keys and types if it is JSON. With `# prints`,
-   * each of its lines must stay. The files of the checkout are compared, and those in the home directory are not.
+   * One shell command on each line, with the functions of `script-runner.ts`. Each starts in the checkout, and must
+   * succeed unless it ends with `# fails`. JSON on standard output is compared by keys and types. With `# prints`, the
+   * later build must still print every line. Files are compared in the checkout, but not in the home directory.
    */
   readonly steps: string
   readonly files?: Files
@@ -16,9 +16,9 @@ export interface Script {
   readonly mirror?: Record<string, unknown>
   /** The team's mirror is not upgraded. */
   readonly keepsMirror?: boolean
-  /** The first release that has what it uses, if the oldest one that can be compared does not. */
+  /** The first release with the features that the script uses, if the oldest comparable release lacks them. */
   readonly since?: string
-  /** A release that broke it. In any other, an unexpected exit code means that the script tests nothing. */
+  /** A release that broke the script. In any other, an unexpected exit code means that the script tests nothing. */
   readonly brokenIn?: string
 }
 

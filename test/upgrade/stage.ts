@@ -20,7 +20,7 @@ export const TOOLS = ['terraform', 'tofu', 'terragrunt', 'curl']
 
 const STEP_LIMIT_MS = 120_000
 /** The mirror fetches some of this metadata in the background, so the requests depend on timing. */
-const UNSTEADY = /^(?:discovery|download|sums|signature) /
+const TIMING_DEPENDENT_REQUESTS = /^(?:discovery|download|sums|signature) /
 const FUNCTIONS = `
 umask 022
 previous() { node "$PREVIOUS" "$@"; }
@@ -40,7 +40,7 @@ export interface Builds {
   readonly compileCache: string
 }
 
-interface Setting {
+interface SharedSetup {
   readonly stage: GitStage
   readonly site: ReleaseSite
   readonly builds: Builds
@@ -54,23 +54,23 @@ export async function runWithBoth(script: Script, builds: Builds): Promise<[Outc
   publishNet(stage.origin, '1.0.0')
   await stage.publish('net')
   await site.publish('terraform', '1.9.8')
-  const setting = { stage, site, builds }
-  return [await runScript(script, builds.previous, setting), await runScript(script, builds.next, setting)]
+  const setup = { stage, site, builds }
+  return [await runScript(script, builds.previous, setup), await runScript(script, builds.next, setup)]
 }
 
-async function runScript(script: Script, program: string, setting: Setting): Promise<Outcome> {
-  const { origin, folder } = setting.stage
+async function runScript(script: Script, program: string, setup: SharedSetup): Promise<Outcome> {
+  const { origin, folder } = setup.stage
   await using proxy = await startProxy(origin.port)
   await using laptop = await Laptop.create()
   await reachOrigin(laptop, origin, proxy)
-  await equip(laptop, program, setting)
-  const server = script.keepsMirror ? setting.builds.previous : program
-  await using _mirror = script.mirror && (await startTeamMirror(laptop, server, script.mirror, setting))
+  await installTools(laptop, program, setup)
+  const server = script.keepsMirror ? setup.builds.previous : program
+  await using _mirror = script.mirror && (await startTeamMirror(laptop, server, script.mirror, setup))
   const cwd = join(folder.path, 'src', 'my checkout')
   await rm(cwd, { recursive: true, force: true })
   await write(cwd, script.files ?? {})
   // A script changes this repository, so each run needs its own.
-  if (script.steps.includes('$BUSY')) laptop.env.BUSY = (await setting.stage.publish('busy')).path
+  if (script.steps.includes('$BUSY')) laptop.env.BUSY = (await setup.stage.publish('busy')).path
   origin.reset()
 
   const run = (command: string) => runStep(laptop, `${FUNCTIONS}set -a\n${script.env ?? ''}\n${command}`, cwd)
@@ -79,15 +79,15 @@ async function runScript(script: Script, program: string, setting: Setting): Pro
   if (!script.mirror || script.steps.includes('--local')) await run('terramirror local stop')
   const requests = [
     ...Object.entries(origin.counts)
-      .filter(([key]) => !UNSTEADY.test(key))
+      .filter(([key]) => !TIMING_DEPENDENT_REQUESTS.test(key))
       .map(([key, count]) => [key, /^archive |\.zip$/.test(key) ? `${count} downloads` : 'requested']),
-    ...setting.site.requests.splice(0).map((path) => [path, 'requested']),
+    ...setup.site.requests.splice(0).map((path) => [path, 'requested']),
     ...proxy.asked.map((request) => [request, 'bypasses the mirror']),
   ]
   return { steps, files: await listFiles(cwd), requests: Object.fromEntries(requests) }
 }
 
-async function equip(laptop: Laptop, program: string, { stage, site, builds }: Setting): Promise<void> {
+async function installTools(laptop: Laptop, program: string, { stage, site, builds }: SharedSetup): Promise<void> {
   const bin = join(laptop.home, 'bin')
   await laptop.configureBuiltIn(stage.origin)
   await laptop.write({ terramirror: '#!/bin/sh\nexec node "$PROGRAM" "$@"\n' }, bin)
@@ -107,7 +107,7 @@ async function equip(laptop: Laptop, program: string, { stage, site, builds }: S
   })
 }
 
-async function startTeamMirror(laptop: Laptop, program: string, config: object, { stage, site }: Setting) {
+async function startTeamMirror(laptop: Laptop, program: string, config: object, { stage, site }: SharedSetup) {
   const filesystem = join(laptop.home, 'in-house')
   await mkdir(filesystem)
   const programs = 'programs' in config ? site.programs : undefined

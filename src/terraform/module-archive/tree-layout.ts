@@ -48,8 +48,8 @@ const MAX_NOTES = 20
 /**
  * Turns the entries of a source into plain files, without `.git`. As in clients, a leading `/` is ignored and the last
  * entry of a name wins. Links become copies of their targets, because clients do not create links when they unpack an
- * archive. Links that dangle, loop or leave the tree are left out, with a note. With `singleFolder`, the only top-level
- * directory is stripped from all paths (`//*`).
+ * archive. Links that dangle, loop or leave the tree are left out, with a note. `stripTopDirectory` removes the only
+ * top-level directory from all paths (`//*`).
  * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, there are no files, or a limit is exceeded
  */
 export function layOutTree<Content>(

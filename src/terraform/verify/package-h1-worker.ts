@@ -3,7 +3,7 @@ import { parentPort } from 'node:worker_threads'
 import { exitWhenAsked } from '../../base/concurrency/stoppable-thread.ts'
 import { hashPackageZip } from './package-h1.ts'
 
-/** The thread that `PackageH1Hasher` starts. Each message is a zip's path, and the response is an `H1HashResult`. */
+/** The thread that `PackageHasher` starts. Each message is a zip's path, and the response is an `H1HashResult`. */
 
 /** Background work: requests for the same archive go first. */
 const NICE_INCREMENT = 10

@@ -51,7 +51,7 @@ const DEFLATED = 8
  * checks CRC-32, sizes and newlines in names. It also rejects encrypted, duplicate and uncounted entries, and unclean
  * paths.
  *
- * Memory use does not grow with the archive, but CPU time does, so call it through `PackageH1Hasher`.
+ * Memory use does not grow with the archive, but CPU time does, so call it through `PackageHasher`.
  */
 export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<PackageHashes> {
   try {

@@ -15,7 +15,7 @@ export interface RandomRelease {
   /** The version as the origin spells it, which clients may not accept. */
   readonly spelling: string
   readonly platforms: readonly string[]
-  readonly oddities: Readonly<Record<string, Oddity>>
+  readonly mutations: Readonly<Record<string, Oddity>>
   readonly filename: NonNullable<Publication['filename']>
 }
 
@@ -98,7 +98,7 @@ const mutation: fc.Arbitrary<Oddity> = fc.oneof(
 const release: fc.Arbitrary<RandomRelease> = fc.record({
   spelling: version,
   platforms: fc.subarray(PLATFORMS, { minLength: 1 }),
-  oddities: fc.record(Object.fromEntries(PLATFORMS.map((platform) => [platform, mutation]))),
+  mutations: fc.record(Object.fromEntries(PLATFORMS.map((platform) => [platform, mutation]))),
   filename: fc
     .constantFrom('terraform-provider-other_v9_', 'Größe + more_', 'terraform-provider-x_1.0.0+b_', 'a.b-')
     .map((start) => (platform: string) => `${start}${platform}.zip`),

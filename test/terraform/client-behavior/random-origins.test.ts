@@ -77,14 +77,14 @@ async function expectValidMetadata(random: RandomProvider): Promise<void> {
 /** `zh:` of what was published, by canonical version and platform; two spellings may stand for one version. */
 async function publish(random: RandomProvider, provider: string): Promise<Map<string, string[]>> {
   const published = new Map<string, string[]>()
-  for (const { spelling, platforms, filename, oddities } of random.releases) {
+  for (const { spelling, platforms, filename, mutations } of random.releases) {
     const release = await origin.publish({
       provider,
       version: spelling,
       platforms,
       filename,
       ...(random.signed ? {} : { key: null }),
-      document: (document, platform) => oddities[platform]?.(document, platform) ?? document,
+      document: (document, platform) => mutations[platform]?.(document, platform) ?? document,
     })
     for (const { platform, sha256 } of release.packages) {
       const key = `${canonicalVersion(spelling)} ${platform}`

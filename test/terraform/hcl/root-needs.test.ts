@@ -8,15 +8,15 @@ const unit = (source: string) => block('terraform', `source = "${source}"`)
 const providersOf = ({ providers }: Needs) =>
   providers.map(({ source, constraint = '' }) => `${source.namespace}/${source.type} ${constraint}`.trim())
 
-/** The needs of the first remote call, if its package has these files. */
+/** The requirements of the first remote call, if its package has these files. */
 async function follow(needs: Needs, files: Files, path = ''): Promise<Needs> {
   const [call] = runsOf(needs).flatMap(({ calls }) => calls)
-  const reading = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
-  await call?.follow({ tree: treeOf(files), path }, reading)
-  return reading.needs
+  const scan = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
+  await call?.follow({ tree: treeOf(files), path }, scan)
+  return scan.needs
 }
 
-describe('test files', () => {
+describe('Terraform test files', () => {
   const run = (source: string) => block('run "r"', block('module', `source = "${source}"`))
   const files = {
     'main.tf': block('module "sub"', 'source = "./sub"'),
@@ -28,19 +28,19 @@ describe('test files', () => {
     'tests/setup/main.tf': 'provider "random" {}',
   }
 
-  it('of the root and of tests/ count, with paths relative to the root', async () => {
+  it('test files in the root and in tests/ add optional requirements, with paths relative to the root', async () => {
     const needs = await readNeeds(files)
     expect([callsOf(needs), providersOf(needs)]).toEqual([['for/terraform/aws'], ['hashicorp/random']])
     expect([...needs.calls, ...needs.providers].every(({ optional }) => optional)).toBe(true)
   })
 
-  it('of OpenTofu replace their twins, and their provider blocks count', async () => {
+  it('OpenTofu prefers .tofutest.hcl to .tftest.hcl, and installs the providers that it configures', async () => {
     const needs = await readNeeds(files, '', 'tofu')
     expect([callsOf(needs), providersOf(needs)]).toEqual([['for/tofu/aws'], ['hashicorp/tls', 'hashicorp/random']])
   })
 })
 
-it('a Terraform Stack needs its providers, its components and its embedded stacks', async () => {
+it('the scan of a Terraform Stack finds its providers, components and embedded stacks', async () => {
   const needs = await readNeeds({
     'a.tfcomponent.hcl': [
       block('required_providers', 'aws = { source = "hashicorp/aws", version = "~> 5.0" }'),
@@ -79,13 +79,13 @@ describe('a Terragrunt unit', () => {
     ['../../modules//net', 'acme/local/aws'],
     ['#{get_repo_root()}/modules/net', 'acme/local/aws'],
     ['#{get_path_to_repo_root()}//modules/net/', 'acme/local/aws'],
-  ])('with the source %s calls %s', async (source, call) => {
+  ])('a Terragrunt unit with the source %s requires the module %s', async (source, call) => {
     const needs = await read(unit(source), { 'modules/net/main.tf': block('module "m"', 'source = "acme/local/aws"') })
     const bypasses = source.startsWith('tfr://other') ? [{ directHost: 'other.example.test' }] : []
     expect([callsOf(needs), needs.problems]).toMatchObject([[call], bypasses])
   })
 
-  it('uses the locals of included files and of files that these read', async () => {
+  it("a unit's source can use the locals of included files and of read_terragrunt_config()", async () => {
     const root = block(
       'locals',
       'env = read_terragrunt_config(find_in_parent_folders("env.hcl")).locals',
@@ -101,13 +101,13 @@ describe('a Terragrunt unit', () => {
     expect([callsOf(needs), needs.problems]).toEqual([['github.com/a/b//live/net?ref=v3'], []])
   })
 
-  it('inherits the source of an included file, unless it has its own', async () => {
+  it('a unit inherits the source of an included file, unless it has its own', async () => {
     const files = { 'root.hcl': unit('github.com/a/root//#{path_relative_to_include()}') }
     expect(callsOf(await read(include, files))).toEqual(['github.com/a/root//live/net'])
     expect(callsOf(await read(include + unit('github.com/a/own'), files))).toEqual(['github.com/a/own'])
   })
 
-  it('adds its inputs, its own files and its generated files to the module', async () => {
+  it('a unit adds its inputs, its own files and its generated files to the module', async () => {
     const contents = [
       block('terraform', block('required_providers', 'aws = { version = "#{local.aws}" }')),
       block('provider "dns"', 'token = "#{run_cmd("x")}"', '#{run_cmd("y")}'),
@@ -135,7 +135,7 @@ describe('a Terragrunt unit', () => {
     [unit('#{get_env("PATH")}'), 'it needs the environment variable PATH'],
     [include, ':1: the include block cannot be evaluated'],
     [unit('../gone'), ':2: the called directory ../gone does not exist'],
-  ])('reports what it cannot follow: %j', async (text, problem) => {
+  ])('a Terragrunt source or include that cannot be followed is reported: %j', async (text, problem) => {
     expect(problemsOf(await read(text))).toEqual([expect.stringContaining(problem)])
   })
 })
@@ -148,7 +148,7 @@ describe('a Terragrunt stack', () => {
     unit('#{include.root.locals.base}?ref=#{values.version}')
   const root = { 'root.hcl': block('locals', 'base = "github.com/a/b"') }
 
-  it('gives its values to units of other repositories, which include the files above the stack', async () => {
+  it("a remote unit gets the stack's values, and can include files above the stack", async () => {
     const needs = await readNeeds(
       { ...root, 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c//u', '"v1"') },
       'live',
@@ -158,7 +158,7 @@ describe('a Terragrunt stack', () => {
     expect([callsOf(inside), inside.problems]).toEqual([['github.com/a/b?ref=v1'], []])
   })
 
-  it('runs init in each unit separately, with what its autoinclude block adds', async () => {
+  it('each unit of a stack has separate requirements, including those of its autoinclude block', async () => {
     const pinned = (name: string, version: string) =>
       block(
         `unit "${name}"`,
@@ -175,7 +175,7 @@ describe('a Terragrunt stack', () => {
     expect(runsOf(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
   })
 
-  it('does not take a file for missing that only a fetched unit asks for', async () => {
+  it('a file that only a remote unit reads is reported as not sent, not treated as missing', async () => {
     const needs = await readNeeds({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
     const ref = (name: string) => ({
       'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
@@ -184,7 +184,7 @@ describe('a Terragrunt stack', () => {
     expect(problemsOf(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
   })
 
-  it('may contain stacks, but not endlessly', async () => {
+  it('Terragrunt stacks may be nested at most 10 deep', async () => {
     const files = {
       ...root,
       'live/terragrunt.stack.hcl': stack('stack', '../stacks/s', '"v2"'),
@@ -197,7 +197,7 @@ describe('a Terragrunt stack', () => {
   })
 })
 
-it('modules that call each other exponentially often are cut off, and that is reported', async () => {
+it('the scan stops and reports a problem after 20,000 nested module calls', async () => {
   const twice = (n: number) => ['a', 'b'].map((name) => block(`module "${name}"`, `source = "../${n + 1}"`)).join('')
   const files = Object.fromEntries(Array.from({ length: 40 }, (_, n) => [`${n}/main.tf`, twice(n)]))
   const needs = await readNeeds({ ...files, '40/main.tf': '' }, '0')

@@ -4,10 +4,10 @@ import { describe, expect, it } from 'vitest'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { readNeeds } from './read-needs.ts'
 
-/** What begins a template; the linter takes it for a mistake in a plain string. */
+/** The start of an interpolation, which the linter rejects in a plain string. */
 const T = ['$', '{'].join('')
 
-/** What configurations of people have in them, and a parser may stumble over. */
+/** Constructs from real configurations that a parser may get wrong. */
 const TEXTS: Readonly<Record<string, string>> = {
   'heredocs with templates and quotes': `locals {\n  a = <<EOT\nhello ${T}var.x} "quoted" %{ if true }yes%{ endif }\n  {{ }}\nEOT\n  b = <<-END\n    x\n    END\n}\n`,
   'a heredoc of JSON': `resource "a_b" "c" {\n  policy = <<POLICY\n{\n  "Version": "2012", "R": "${T}aws.x.arn}/*"\n}\nPOLICY\n}\n`,
@@ -22,11 +22,12 @@ const TEXTS: Readonly<Record<string, string>> = {
   'functions of providers, spread arguments':
     'locals {\n  a = provider::aws::arn_parse("x")\n  b = merge([for x in y : x]...)\n  c = f(\n    1,\n    2,\n  )\n}\n',
   'comments everywhere':
-    '# a\n/* b */ locals { # c\n  a = 1 // d\n  b = [ # e\n    1, # f\n    # g\n    2 /* h */,\n  ] # i\n  c = { # j\n    # k\n    x = 1 # l\n  }\n}\n// end',
+    '# a\n/* b */ locals { # c\n  a = 1 // d\n  b = [ # e\n    1, # f\n    # g\n    2 /* h */,\n  ] # i\n' +
+    '  c = { # j\n    # k\n    x = 1 # l\n  }\n}\n// end',
   'quotes in templates in quotes': `locals {\n  a = "${T}lookup(var.x, "k", "d")}-${T}"${T}var.y}"}"\n  b = "a\\"b${T}replace(var.x, "\\"", "")}"\n}\n`,
   'escapes, lone dollars and percents': `locals {\n  a = "$${T}x} %%{y} $x % $ \\\\ \\n"\n  b = "$"\n  c = "a$"\n  d = "%"\n  e = "100%"\n}\n`,
   'objects of all kinds': `locals {\n  a = { "x" : 1, y = 2, (var.z) = 3, "a-${T}b}" = 4 }\n  b = {\n    x = 1,\n    y = 2\n  }\n  c = {}\n  d = []\n}\n`,
-  'letters of all scripts': 'locals {\n  größe = "日本"\n  a-b = 1\n  _x = 2\n}\n',
+  'non-ASCII names and strings': 'locals {\n  größe = "日本"\n  a-b = 1\n  _x = 2\n}\n',
   CRLF: 'locals {\r\n  a = 1\r\n  b = <<EOT\r\nx\r\nEOT\r\n}\r\n',
   'blocks on one line': 'variable "a" {}\nvariable "b" { default = 1 }\noutput "c" { value = [1, 2] }\nlocals {}\n',
   'labels without quotes': 'resource aws_x y {\n}\nvariable x {\n  type = string\n}\n',
@@ -44,7 +45,7 @@ const TEXTS: Readonly<Record<string, string>> = {
   'an object in a condition': 'locals {\n  x = var.a == "" ? null : {\n    b = 1\n  }\n}\n',
   'a call over lines':
     'locals {\n  x = templatefile("a", {\n    b = 1\n    c = [for i in y : {\n      d = i\n    }]\n  })\n}\n',
-  'an indented end': 'locals {\n  a = <<EOT\nx\n    EOT\n}\n',
+  'an indented heredoc end marker': 'locals {\n  a = <<EOT\nx\n    EOT\n}\n',
   'a heredoc with lone dollars': `locals {\n  a = <<EOT\n$${T}x} $ % \\n "\n$\nEOT\n}\n`,
   numbers: 'locals {\n  a = [1.5E-3, 1e3, 1.e+2, 007, -1, - -2, 5 % 2]\n  b = x.0.y.1\n  c = f(1...)\n}\n',
   'keywords as names':
@@ -58,25 +59,28 @@ const TEXTS: Readonly<Record<string, string>> = {
   'a script': `locals {\n  user_data = <<-EOF\n    #!/bin/bash\n    echo "$(date)" > ${T}var.f}\n    for i in {1..3}; do echo $i; done\n  EOF\n}\n`,
 }
 
-describe('the native syntax', () => {
-  it.each(Object.keys(TEXTS))('is read where it has %s, and what follows it too', async (name) => {
+describe('the HCL parser', () => {
+  it.each(Object.keys(TEXTS))('parses HCL with %s, and the block after it', async (name) => {
     const text = `${TEXTS[name] ?? ''}\nprovider "last" {}\n`
     const { providers, problems } = await readNeeds({ 'main.tf': text })
     expect(problems).toEqual([])
     expect(providers.map(({ source }) => source.type)).toContain('last')
   })
 
-  it.skipIf(terraformAvailable() === undefined)('is what the real terraform takes', async () => {
-    await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
-    const texts = Object.values(TEXTS)
-    for (const [index, text] of texts.entries()) await writeFile(join(terraform.dir, `${index}.tf`), text)
-    const run = await terraform.run(['fmt', '-list=false'])
-    expect(run.code, run.output).toBe(0)
-  })
+  it.skipIf(terraformAvailable() === undefined)(
+    'the real terraform accepts all of the valid syntax samples',
+    async () => {
+      await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
+      const texts = Object.values(TEXTS)
+      for (const [index, text] of texts.entries()) await writeFile(join(terraform.dir, `${index}.tf`), text)
+      const run = await terraform.run(['fmt', '-list=false'])
+      expect(run.code, run.output).toBe(0)
+    },
+  )
 })
 
-/** What people get wrong, and the line at which clients stop to read. */
-const FAULTS: Readonly<Record<string, readonly [line: number, text: string]>> = {
+/** Common mistakes, and the line at which clients stop parsing. */
+const SYNTAX_ERRORS: Readonly<Record<string, readonly [line: number, text: string]>> = {
   'a quoted name': [
     6,
     'terraform {\n  required_providers {\n    a = {\n      source = "acme/a"\n    }\n    "b" = {\n      source = "acme/b"\n    }\n  }\n}\n',
@@ -87,7 +91,7 @@ const FAULTS: Readonly<Record<string, readonly [line: number, text: string]>> = 
   'a semicolon': [3, 'locals {\n  a = 1\n  b = 2;\n}\n'],
   'a missing comma': [4, 'locals {\n  a = [\n    "b"\n    "c"\n  ]\n}\n'],
   'a missing value': [3, 'locals {\n  a = 1\n  b =\n  c = 2\n}\n'],
-  'a brace too many': [5, 'module "a" {\n  source = "./a"\n}\n\n}\nmodule "b" {\n  source = "./b"\n}\n'],
+  'an extra closing brace': [5, 'module "a" {\n  source = "./a"\n}\n\n}\nmodule "b" {\n  source = "./b"\n}\n'],
   'an open parenthesis in the second block': [
     7,
     'module "a" {\n  source = "./a"\n}\n\nmodule "b" {\n  x = f(\n}\n\nmodule "c" {\n  source = "./c"\n}\n',
@@ -98,22 +102,28 @@ const FAULTS: Readonly<Record<string, readonly [line: number, text: string]>> = 
   ],
 }
 
-describe('a fault of the syntax is told with the line at which clients stop', () => {
-  it.each(Object.entries(FAULTS))('%s', async (_, [line, text]) => {
-    const { problems } = await readNeeds({ 'main.tf': text })
-    expect(problems).toMatchObject([{ file: 'main.tf', line, kind: 'syntax' }])
-  })
+describe('HCL syntax errors', () => {
+  it.each(Object.entries(SYNTAX_ERRORS))(
+    'a syntax error is reported on the right line for %s',
+    async (_, [line, text]) => {
+      const { problems } = await readNeeds({ 'main.tf': text })
+      expect(problems).toMatchObject([{ file: 'main.tf', line, kind: 'syntax' }])
+    },
+  )
 
-  it.skipIf(terraformAvailable() === undefined)('as the real terraform tells it', async () => {
-    await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
-    const names = Object.keys(FAULTS)
-    for (const [index, [, text]] of Object.values(FAULTS).entries()) {
-      await writeFile(join(terraform.dir, `${index}.tf`), text)
-    }
-    const { output } = await terraform.run(['fmt', '-list=false'])
-    for (const [index, name] of names.entries()) {
-      const [, line] = new RegExp(`on ${index}\\.tf line (\\d+)`).exec(output) ?? []
-      expect(Number(line), name).toBe(FAULTS[name]?.[0])
-    }
-  })
+  it.skipIf(terraformAvailable() === undefined)(
+    'the real terraform reports the syntax errors on the same lines',
+    async () => {
+      await using terraform = await createWorkspace({ providers: {}, cliConfig: '' })
+      const names = Object.keys(SYNTAX_ERRORS)
+      for (const [index, [, text]] of Object.values(SYNTAX_ERRORS).entries()) {
+        await writeFile(join(terraform.dir, `${index}.tf`), text)
+      }
+      const { output } = await terraform.run(['fmt', '-list=false'])
+      for (const [index, name] of names.entries()) {
+        const [, line] = new RegExp(`on ${index}\\.tf line (\\d+)`).exec(output) ?? []
+        expect(Number(line), name).toBe(SYNTAX_ERRORS[name]?.[0])
+      }
+    },
+  )
 })

@@ -35,8 +35,8 @@ function installed(needs: Needs): string[] {
 
 /** Runs `init` with the real Terragrunt. `client` is the body of a script, which may write to `$OUT`. */
 async function runTerragrunt(files: Files, client: string): Promise<Files> {
-  await using folder = await makeTempFolder()
-  const at = (path: string) => join(folder.path, path)
+  await using directory = await makeTempFolder()
+  const at = (path: string) => join(directory.path, path)
   const script = `#!/bin/sh\n[ "$1" = init ] || exec echo OpenTofu v1.10.0\n${client}\n`
   for (const [path, text] of Object.entries({ ...interpolated(files), tofu: script })) {
     await mkdir(dirname(at(path)), { recursive: true })
@@ -44,7 +44,7 @@ async function runTerragrunt(files: Files, client: string): Promise<Files> {
   }
   const env = {
     ...BASE_ENV,
-    HOME: folder.path,
+    HOME: directory.path,
     OUT: at('out'),
     TG_TF_PATH: at('tofu'),
     TG_NO_AUTO_PROVIDER_CACHE_DIR: 'true',
@@ -224,13 +224,13 @@ describe('the files in which Terragrunt runs init', () => {
     ],
   ]
 
-  it.each(cases)('come from %s', async (_, files, expected) => {
+  it.each(cases)('the scan finds the requirements of a Terragrunt unit that uses %s', async (_, files, expected) => {
     const needs = await readNeeds(files, dirname(UNIT))
     expect([installed(needs), needs.problems]).toEqual([[expected], []])
   })
 
   it.runIf(hasPrograms('terragrunt')).each(cases)(
-    'are the same with the real Terragrunt: %s',
+    'the real Terragrunt produces the same requirements for a unit that uses %s',
     async (_, files, expected) => {
       const needs = await readNeeds(await runTerragrunt(files, 'cp -R . "$OUT"'))
       expect([installed(needs), needs.problems]).toEqual([[expected], []])
@@ -238,7 +238,7 @@ describe('the files in which Terragrunt runs init', () => {
   )
 })
 
-it('a generated file calls a module of the repository by its absolute path, also over a fetched module', async () => {
+it("a generated file can call a local module by its absolute path, even if the unit's source is remote", async () => {
   const call = generate('m.tf', heredoc(block('module "m"', 'source = "#{get_repo_root()}//modules/app"')))
   const files = { 'modules/app/main.tf': provider('a') }
   const local = await readNeeds({ ...files, [UNIT]: call }, dirname(UNIT))
@@ -300,7 +300,7 @@ describe('a variable of a Terragrunt unit', () => {
     ],
   ]
 
-  it.each(cases)('comes from %s', async (_, files) => {
+  it.each(cases)("a Terragrunt unit's variable gets its value from %s", async (_, files) => {
     const needs = await readNeeds(
       { ...common, ...files, 'live/app/right.tfvars.redacted': common['live/app/right.tfvars'] },
       dirname(UNIT),
@@ -309,7 +309,7 @@ describe('a variable of a Terragrunt unit', () => {
   })
 
   it.runIf(hasPrograms('terragrunt', 'tofu')).each(cases)(
-    'is the same with the real Terragrunt: %s',
+    "the real Terragrunt also takes the variable's value from %s",
     async (_, files) => {
       const { log } = await runTerragrunt({ ...common, ...files }, `'${findPrograms('tofu')[0]}' "$@" > "$OUT/log"`)
       expect(log).toContain('m in right')
@@ -317,7 +317,7 @@ describe('a variable of a Terragrunt unit', () => {
   )
 })
 
-describe('what cannot be evaluated in a Terragrunt unit', () => {
+describe('unknown values in a Terragrunt unit', () => {
   const read = (text: string, files: Files = {}) => readNeeds({ [UNIT]: text, ...files }, dirname(UNIT))
   const when = (test: string, ...lines: string[]) => `%{ if ${test} }\n${lines.join('\n')}\n%{ endif }`
   const locals = block('locals', `os = ${UNKNOWN}`)
@@ -338,12 +338,12 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
       [requires(when('contains(["a"], local.os)', 'a = "1.0.0"'), when('contains(["b"], local.os)', 'a = "2.0.0"'))],
       ['a 1.0.0', 'a 2.0.0'],
     ],
-  ])('has an outcome for each of the conditions that %s', async (_, lines, expected) => {
+  ])('each possible generated file is scanned for unknown conditions that %s', async (_, lines, expected) => {
     const needs = await read(locals + generate('v.tf', heredoc(...lines)))
     expect([installed(needs), needs.problems]).toEqual([expected, []])
   })
 
-  it('costs nothing in a loop over settings, or in the arguments of format()', async () => {
+  it('an unknown value in a loop over provider blocks or in format() causes no problem', async () => {
     const loop = heredoc(`%{ for os in split(",", ${UNKNOWN}) }`, provider('a', 'alias = "#{os}"'), '%{ endfor }')
     const needs = await read(
       generate('a.tf', loop) + generate('b.tf', `format(${heredoc(provider('b', 'os = "%s"'))}, ${UNKNOWN})`),
@@ -351,12 +351,12 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
     expect([installed(needs), needs.problems]).toEqual([['a, b', 'b'], []])
   })
 
-  it('has an outcome with and without a block that may be disabled', async () => {
+  it('a generate block with an unknown disable flag is scanned both enabled and disabled', async () => {
     const pin = generate('v.tf', heredoc(requires('a = "1.0.0"')), `disable = ${UNKNOWN} == "a"`)
     expect(installed(await read(pin, { 'live/app/main.tf': provider('a') }))).toEqual(['a', 'a 1.0.0'])
   })
 
-  it('does not hide the lock file, nor the versions that -upgrade selects', async () => {
+  it('with -upgrade, both the locked version and the unlocked requirement are reported', async () => {
     const needs = await read(
       block('terraform', block('extra_arguments "u"', 'commands = ["init"]', 'arguments = ["-upgrade"]')),
       {
@@ -389,13 +389,16 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
       block('terraform', block('before_hook "h"', 'commands = ["init"]', 'execute = ["cp", "../v.tf", "."]')),
       'the hook "h"',
     ],
-  ])('is named, and blames no file: %j', async (text, reason) => {
-    const needs = await read(text)
-    expect([...new Set(problemsOf(needs))]).toEqual([expect.stringContaining(reason)])
-    expect(needs.problems.every(({ kind }) => kind === 'unknown')).toBe(true)
-  })
+  ])(
+    'a Terragrunt setting that cannot be evaluated is reported as unknown, not as invalid: %j',
+    async (text, reason) => {
+      const needs = await read(text)
+      expect([...new Set(problemsOf(needs))]).toEqual([expect.stringContaining(reason)])
+      expect(needs.problems.every(({ kind }) => kind === 'unknown')).toBe(true)
+    },
+  )
 
-  it('does not excuse a generated file that is invalid for certain', async () => {
+  it('an invalid generated file is reported as invalid, even if it has an unknown value', async () => {
     const needs = await read(generate('v.tf', heredoc(provider('a', `os = "#{${UNKNOWN}}"`), provider('a'))))
     expect(needs.problems).toMatchObject([{ kind: 'invalid', file: `${UNIT} (generated v.tf)`, line: 5 }])
   })
@@ -405,7 +408,7 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
     [block('include', 'path = "gone.hcl"'), 'Add the missing file'],
     [block('terraform', 'source = get_env("FROM")'), '--env FROM=VALUE'],
     [block('terraform', 'source = local.typo'), 'Check the expression'],
-  ])('has a remedy for its cause: %j', async (text, remedy) => {
+  ])('a Terragrunt evaluation problem comes with a specific remedy: %j', async (text, remedy) => {
     expect((await read(text)).problems).toMatchObject([{ remedy: expect.stringContaining(remedy) }])
   })
 })

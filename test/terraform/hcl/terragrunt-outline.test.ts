@@ -29,12 +29,12 @@ const file = fc
   .array(fc.tuple(head, line))
   .map((blocks) => blocks.map(([type, text]) => `${type} {\n${text}\nversion = "1.0.0"\n}\n`).join(''))
 
-it('the outline of a file declares the same as the file, on the same lines', () => {
+it('reducing a generated file to its outline preserves its declarations and their line numbers', () => {
   fc.assert(
     fc.property(file, (written) => {
       const { text = '' } = interpolated({ text: written })
       const outline = new Outline()
-      for (const piece of text.split(/(?<=\n)/)) outline.append(piece)
+      for (const chunk of text.split(/(?<=\n)/)) outline.append(chunk)
       expect(readDeclarations(outline.parse())).toEqual(readDeclarations(parseHcl(text)))
     }),
   )

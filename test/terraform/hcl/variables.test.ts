@@ -50,7 +50,7 @@ const CASES: Readonly<Record<string, Case>> = {
   'null for an object': { declared: NET, argument: 'null', use: 'try(var.v.net, "null")', is: 'null' },
   'null in place of a default': { declared: 'default = "d"', argument: 'null', use: 'var.v == null', is: 'true' },
   'null in a file': { declared: 'default = "d"', tfvars: 'null', env: 'e', use: 'var.v == null', is: 'true' },
-  'null that is not allowed': { declared: 'default = "d"\nnullable = false', argument: 'null', is: 'd' },
+  'null and nullable = false': { declared: 'default = "d"\nnullable = false', argument: 'null', is: 'd' },
   'a number for a string': { declared: 'type = string\ndefault = 1', use: IS_STRING, is: 'string' },
   'a string for a number': { declared: 'type = number', env: '1.50', is: '1.5' },
   'a string for a boolean': { declared: 'type = bool', env: '1', use: 'var.v == true', is: 'true' },
@@ -66,9 +66,9 @@ const CASES: Readonly<Record<string, Case>> = {
   'JSON for a map': { declared: 'type = map(string)', cli: '{"a": "c"}', use: 'var.v.a', is: 'c' },
   'an overridden default': { declared: `${NET}\ndefault = null`, override: 'default = {}', use: 'var.v.net', is: 'd' },
   'an overridden type': { declared: 'default = 1', override: 'type = string', use: IS_STRING, is: 'string' },
-  'a file over the environment': { declared: '', env: 'e', tfvars: '"t"', is: 't' },
-  'an automatic file over terraform.tfvars': { declared: '', tfvars: '"t"', auto: '"a"', is: 'a' },
-  '-var over files': { declared: '', auto: '"a"', cliInit: 'i', is: 'i' },
+  'terraform.tfvars overriding the environment': { declared: '', env: 'e', tfvars: '"t"', is: 't' },
+  '.auto.tfvars overriding terraform.tfvars': { declared: '', tfvars: '"t"', auto: '"a"', is: 'a' },
+  '-var overriding variable files': { declared: '', auto: '"a"', cliInit: 'i', is: 'i' },
   'TF_CLI_ARGS and TF_CLI_ARGS_init': { declared: '', cli: 'c', cliInit: 'i', is: 'c' },
 }
 
@@ -100,31 +100,31 @@ function createRoot(cases: readonly Case[]): { files: Files; environment: Files;
 }
 
 async function read({ files, environment }: { files: Files; environment: Files }) {
-  const reading = startReading({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
-  await readRoot({ tree: treeOf(files, environment), path: '' }, reading)
-  return reading.needs
+  const scan = startReading({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
+  await readRoot({ tree: treeOf(files, environment), path: '' }, scan)
+  return scan.needs
 }
 
-describe('a variable', () => {
-  it.each(Object.entries(CASES))('gets its value from %s', async (_, each) => {
+describe('input variables', () => {
+  it.each(Object.entries(CASES))('a variable gets the right value with %s', async (_, each) => {
     const root = createRoot([each])
     const needs = await read(root)
     expect([problemsOf(needs), [...needs.called]]).toEqual([[], expect.arrayContaining(root.called)])
   })
 
-  it.runIf(hasPrograms('tofu'))('gets the same values in OpenTofu', async () => {
-    await using folder = await makeTempFolder()
+  it.runIf(hasPrograms('tofu'))('the real OpenTofu gives the test variables the same values', async () => {
+    await using directory = await makeTempFolder()
     const { files, environment, called } = createRoot(Object.values(CASES))
     for (const [name, text] of Object.entries(interpolated(files))) {
-      await mkdir(dirname(join(folder.path, name)), { recursive: true })
-      await writeFile(join(folder.path, name), text)
+      await mkdir(dirname(join(directory.path, name)), { recursive: true })
+      await writeFile(join(directory.path, name), text)
     }
-    const env = { ...BASE_ENV, HOME: folder.path, ...environment }
+    const env = { ...BASE_ENV, HOME: directory.path, ...environment }
     await promisify(execFile)(findPrograms('tofu')[0] ?? '', ['init', '-input=false', '-no-color'], {
-      cwd: folder.path,
+      cwd: directory.path,
       env,
     })
-    const { Modules } = JSON.parse(await readFile(join(folder.path, '.terraform/modules/modules.json'), 'utf8'))
+    const { Modules } = JSON.parse(await readFile(join(directory.path, '.terraform/modules/modules.json'), 'utf8'))
     expect(Modules.map(({ Dir }: { Dir: string }) => Dir)).toEqual(expect.arrayContaining(called))
   })
 
@@ -132,24 +132,24 @@ describe('a variable', () => {
   it.each<[string, Omit<Case, 'is'>, string]>([
     ['does not fit its type', { declared: 'type = map(number)', env: '{ a = "x" }' }, 'var.v0 is invalid'],
     ['lacks an attribute', { declared: 'type = object({ a = string })', env: '{}' }, 'attribute is missing'],
-    ['is no expression', { declared: 'type = map(string)', env: '{} x' }, 'not valid HCL'],
+    ['is not a valid expression', { declared: 'type = map(string)', env: '{} x' }, 'not valid HCL'],
     ['has an unknown type', { declared: 'type = future(string)', env: '{}' }, 'not understood'],
     ['is a set of objects', { declared: 'type = set(map(string))', env: '[{}, {}]' }, 'a set of objects'],
     ['may be in a -var-file', { declared: '', cli: "1' -var-file='x" }, '-var-file'],
     ['is huge', { declared: `type = ${'list('.repeat(30)}any${')'.repeat(30)}`, env: doubled }, 'too large'],
     ['depends on path.cwd', { declared: '', argument: '{ a = path.cwd }' }, 'path.cwd'],
-  ])('that %s is reported, even in try()', async (_, each, reason) => {
+  ])('a variable that %s is reported as unknown, even inside try()', async (_, each, reason) => {
     const needs = await read(createRoot([{ ...each, use: 'try(var.v.a, "x")', is: 'x' }]))
     expect(needs.problems).toMatchObject([{ kind: 'unknown', reason: expect.stringContaining(reason) }])
   })
 
-  it('has its type as a string in the JSON syntax', async () => {
+  it("a variable's type is parsed from a string in .tf.json", async () => {
     const variable = { v: { type: 'object({ a = optional(string, "1") })', default: {} } }
     const text = JSON.stringify({ variable, module: { m: { source: 'a/b/c', version: '#{var.v.a}' } } })
     expect(callsOf(await readNeeds({ 'main.tf.json': text }))).toEqual(['a/b/c 1'])
   })
 
-  it('gets any text through -var, however it is quoted', () => {
+  it('-var in TF_CLI_ARGS passes any text, with any shell quoting', () => {
     fc.assert(
       fc.property(fc.string(), (text) => {
         const escaped = text.replace(/[\\"' ]/g, '\\$&')

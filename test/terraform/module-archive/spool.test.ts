@@ -25,15 +25,15 @@ class NearlyFullFile {
   }
 }
 
-describe('on a disk that stores only a part of each write', () => {
-  it('writeAll writes the rest at the right position', async () => {
+describe('partial disk writes', () => {
+  it('writeAllBytes continues a partial write at the right position', async () => {
     const file = new NearlyFullFile()
     await writeAll(file.handle, Buffer.from(TEXT), 0)
     await writeAll(file.handle, Buffer.from(TEXT), TEXT.length)
     expect([file.bytes.toString(), file.writes]).toEqual([TEXT + TEXT, 2 * Math.ceil(TEXT.length / 7)])
   })
 
-  it('a spool has every complete file at its offset', async () => {
+  it('the spool file stores each file completely at its offset, despite partial writes', async () => {
     const file = new NearlyFullFile()
     const spool = new Spool(file.handle, { limits: { unpackedBytes: 1_000, files: 2 }, packedBytes: 1_000 })
     const content = async function* () {

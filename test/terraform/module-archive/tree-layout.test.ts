@@ -13,13 +13,13 @@ function entry(text: string): SourceEntry<string> {
   return { kind: 'file', path, executable: path.endsWith('.sh'), size: 10, content: path }
 }
 
-function layOut(texts: readonly string[], singleFolder = false) {
-  const { files, notes } = layOutTree(texts.map(entry), { limits: LIMITS, singleFolder })
+function layOut(texts: readonly string[], stripTopDirectory = false) {
+  const { files, notes } = layOutTree(texts.map(entry), { limits: LIMITS, singleFolder: stripTopDirectory })
   return { files: [...files].map(([path, { content }]) => (path === content ? path : `${path}=${content}`)), notes }
 }
 
-describe('layOutTree', () => {
-  it('sorts by code units, keeps execute bits, and leaves out every .git', () => {
+describe('flattenModuleTree', () => {
+  it('sorts paths by code units, keeps execute bits, and leaves out every .git', () => {
     const texts = ['b', 'é', 'a.b', 'a/b', './a-b', '.git/config', 'sub/.git', 'run.sh', 'Z']
     expect(layOut(texts).files).toEqual(['Z', 'a-b=./a-b', 'a.b', 'a/b', 'b', 'run.sh', 'é'])
     expect(layOutTree([entry('run.sh')], { limits: LIMITS, singleFolder: false }).files.get('run.sh')?.executable).toBe(
@@ -40,7 +40,7 @@ describe('layOutTree', () => {
     expect(files).toEqual(['h=m/a', 'm/a', 'm/sub/b', 'x/a=m/a', 'x/y/b=m/sub/b', 'y/b=m/sub/b', 'z=m/sub/b'])
   })
 
-  it('leaves out links without a target or in a circle, with a note', () => {
+  it('leaves out dangling and circular links, with a note', () => {
     const { files, notes } = layOut(['a/f', 'a/up -> ..', 'gone -> a/nothing', 'l1 -> l2', 'l2 -> l1', 'f2 -> a/f/x'])
     expect(files).toEqual(['a/f'])
     expect(notes).toHaveLength(5)
@@ -54,15 +54,15 @@ describe('layOutTree', () => {
     },
   )
 
-  it('accepts the names that clients accept', () => {
+  it('accepts unusual file names that clients accept', () => {
     expect(layOut(['/a', 'Icon\r', 'b\\c', 'c:d']).files).toEqual(['Icon\r', 'a=/a', 'b\\c', 'c:d'])
   })
 
-  it('keeps the last entry of a name, unless that is a hard link to the first', () => {
+  it('keeps the last of duplicate entries, unless it is a hard link to the first', () => {
     expect(layOut(['a', './a', 'b', 'b => b', 'c -> a', 'c']).files).toEqual(['a=./a', 'b', 'c'])
   })
 
-  it('takes an empty entry with files below it for their directory', () => {
+  it('treats an empty file entry with files below it as a directory', () => {
     const empty = { ...entry('d'), size: 0 }
     const { files } = layOutTree([empty, entry('d/f'), empty], { limits: LIMITS, singleFolder: false })
     expect([...files.keys()]).toEqual(['d/f'])
@@ -80,11 +80,11 @@ describe('layOutTree', () => {
     ['f', 'f/x'],
     [],
     ['.git/HEAD'],
-  ])('refuses what leaves the tree, is ambiguous or empty: %j', (...texts) => {
+  ])('rejects a module whose paths escape the tree, conflict or contain no file: %j', (...texts) => {
     expect(thrownBy(() => layOut(texts)).code).toBe('MODULE_INVALID')
   })
 
-  it('leaves out the only top folder, and refuses several', () => {
+  it('strips the only top-level directory for //*, and rejects other top-level entries', () => {
     expect(layOut(['top/a', 'top/b/c', 'top/l -> b'], true).files).toEqual(['a=top/a', 'b/c=top/b/c', 'l/c=top/b/c'])
     expect(thrownBy(() => layOut(['top/a', 'x'], true)).message).toContain('one directory at the top')
     expect(thrownBy(() => layOut(['x'], true)).code).toBe('MODULE_INVALID')
@@ -103,24 +103,24 @@ describe('layOutTree', () => {
     expect(isMirrorError(tooMuch) && tooMuch.message).toContain('more than 1000 bytes')
   })
 
-  it('refuses endless links and folders after a limited number of steps, without a stack overflow', () => {
+  it('rejects excessive link chains and directory depth without a stack overflow', () => {
     const limits = { ...LIMITS, unpackedBytes: 1e9, files: 50_000 }
-    const refusalOf = (entries: readonly SourceEntry<string>[]) =>
+    const getRejection = (entries: readonly SourceEntry<string>[]) =>
       thrownBy(() => layOutTree(entries, { limits, singleFolder: false }))
     const chain = Array.from({ length: 6_000 }, (_, i) => entry(`d${i}/l -> ../d${i + 1}`))
-    expect(refusalOf([...chain, entry('d6000/f')])).toMatchObject({
+    expect(getRejection([...chain, entry('d6000/f')])).toMatchObject({
       code: 'MODULE_INVALID',
       message: expect.stringContaining('too deep'),
     })
-    expect(refusalOf([entry(`${'x/'.repeat(2_000)}f`)]).message).toContain('too deep')
+    expect(getRejection([entry(`${'x/'.repeat(2_000)}f`)]).message).toContain('too deep')
     // Each step of following is cheap, but there are 38 links of 240 names for every one of thousands of links.
     const deep = 'x/'.repeat(240)
     const hops = Array.from({ length: 38 }, (_, i) => entry(`${deep}h${i} => ${deep}h${i + 1}`))
     const links = Array.from({ length: 20_000 }, (_, i) => entry(`m${i} => ${deep}h0`))
-    expect(refusalOf([...hops, entry(`${deep}h38`), ...links]).message).toContain('through too many other links')
+    expect(getRejection([...hops, entry(`${deep}h38`), ...links]).message).toContain('through too many other links')
   })
 
-  it('accepts more links and deeper folders than any real module has', () => {
+  it('accepts more links and deeper directories than any real module has', () => {
     const limits = { ...LIMITS, unpackedBytes: 1e9, files: 50_000 }
     const links = Array.from({ length: 5_000 }, (_, i) => entry(`sub/of/it/l${i} -> ../../../real/of/it/f`))
     const deep = `${'x/'.repeat(250)}f`

@@ -21,22 +21,22 @@ const FILES = {
   [LONG]: '# far down\n',
 }
 
-let folder: string
+let directory: string
 let source: SourceFolder
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'terramirror-unpack-'))
+  directory = await mkdtemp(join(tmpdir(), 'terramirror-unpack-'))
   source = await SourceFolder.make(FILES)
 })
 afterAll(async () => {
   await source[Symbol.asyncDispose]()
-  await rm(folder, { recursive: true, force: true })
+  await rm(directory, { recursive: true, force: true })
 })
 
 let jobs = 0
 async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?: ArchiveFormat } = {}) {
-  const path = join(folder, `archive-${++jobs}`)
-  const spoolPath = join(folder, `spool-${jobs}`)
+  const path = join(directory, `archive-${++jobs}`)
+  const spoolPath = join(directory, `spool-${jobs}`)
   await writeFile(path, bytes)
   const entries = await unpackArchive({ path, spoolPath, stated: options.stated, limits: options.limits ?? LIMITS })
   const spool = await readFile(spoolPath)
@@ -57,7 +57,7 @@ const tarOf = (format: string, ...options: string[]): Buffer =>
 
 const withArchivers = it.runIf(hasPrograms('bzip2', 'xz', 'python3'))
 
-describe('unpackArchive', () => {
+describe('unpackModuleArchive', () => {
   withArchivers.each([
     ['plain tar', () => tarOf('pax')],
     ['old tar with gnu long names', () => tarOf('gnu')],
@@ -67,7 +67,7 @@ describe('unpackArchive', () => {
     ['tar.zst', () => zstdCompressSync(tarOf('pax'))],
     ['tar.zst with trailing data', () => Buffer.concat([zstdCompressSync(tarOf('pax')), Buffer.from('signed\n')])],
     ['zip', () => source.run('python3', '-c', ZIP_SCRIPT)],
-  ])('reads %s, whatever its name: contents, execute bits, links, long and foreign names', async (_, make) => {
+  ])('detects and unpacks %s, with execute bits, links, and long or non-ASCII names', async (_, make) => {
     expect(await unpack(make())).toEqual(FILES)
   })
 
@@ -103,7 +103,7 @@ describe('unpackArchive', () => {
   })
 
   withArchivers.each(['-z', '-j', '-J'])(
-    'refuses a damaged or truncated archive (%s) with a clear error',
+    'rejects a damaged or truncated archive (%s) with a clear error',
     async (compression) => {
       const whole = tarOf('pax', compression)
       await expect(unpack(whole.subarray(0, whole.length >> 1))).rejects.toThrow(/damaged/)
@@ -113,19 +113,19 @@ describe('unpackArchive', () => {
     },
   )
 
-  withArchivers('refuses a zip with a wrong checksum, as clients do', async () => {
+  withArchivers('rejects a zip with a wrong checksum, as clients do', async () => {
     const zip = source.run('python3', '-c', ZIP_SCRIPT)
     const at = zip.indexOf('# a\n')
     zip[at] = 0x21
     await expect(unpack(zip)).rejects.toThrow(/checksum/)
   })
 
-  it('refuses downloads that are not archives, such as web pages', async () => {
+  it('rejects downloads that are not archives, such as web pages', async () => {
     await expect(unpack(Buffer.from('<!doctype html>'))).rejects.toThrow(/not an archive/)
     await expect(unpack(Buffer.alloc(0))).rejects.toThrow(/not an archive/)
   })
 
-  it('limits files, bytes and compression ratio', async () => {
+  it("limits an archive's file count, unpacked size and compression ratio", async () => {
     await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, files: 3 } })).rejects.toThrow(/more than 3 files/)
     await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, unpackedBytes: 50 } })).rejects.toThrow(
       /more than 50 bytes/,
@@ -144,7 +144,7 @@ describe('unpackArchive', () => {
     expect(await unpack(Buffer.concat(parts))).toEqual(FILES)
   })
 
-  withArchivers('refuses a bzip2 bomb without unpacking all of it', async () => {
+  withArchivers('rejects a bzip2 bomb without unpacking all of it', async () => {
     await using zeros = await SourceFolder.make({ zeros: '' })
     await truncate(join(zeros.path, 'zeros'), 20_000_000_000)
     const header = zeros.run('sh', '-c', 'tar --format=gnu -c zeros | head -c 512 | bzip2')
@@ -157,11 +157,11 @@ describe('unpackArchive', () => {
     expect(process.cpuUsage(spent).user / 1e6).toBeLessThan(20)
   })
 
-  it('limits the number of folders to twice that of files', async () => {
+  it("limits an archive's directories to twice the file limit", async () => {
     const limits = { ...LIMITS, files: 3 }
-    await using folders = await SourceFolder.make()
-    for (const name of ['a', 'b', 'c', 'd', 'e', 'f', 'g']) await mkdir(join(folders.path, name))
-    const tar = (...names: string[]) => folders.run('tar', '-c', ...names)
+    await using directories = await SourceFolder.make()
+    for (const name of ['a', 'b', 'c', 'd', 'e', 'f', 'g']) await mkdir(join(directories.path, name))
+    const tar = (...names: string[]) => directories.run('tar', '-c', ...names)
     expect(await unpack(tar('a', 'b', 'c', 'd', 'e', 'f'), { limits })).toEqual({})
     await expect(unpack(tar('a', 'b', 'c', 'd', 'e', 'f', 'g'), { limits })).rejects.toMatchObject({
       code: 'MODULE_INVALID',
@@ -170,23 +170,23 @@ describe('unpackArchive', () => {
   })
 })
 
-describe('unpackInThread', () => {
-  it('returns the same result and errors as unpackArchive', async () => {
-    const path = join(folder, 'threaded')
+describe('unpackModuleInWorker', () => {
+  it('returns entries and limit errors from the worker thread', async () => {
+    const path = join(directory, 'threaded')
     await writeFile(path, tarOf('pax', '-z'))
     const job = { path, stated: undefined, limits: LIMITS }
-    const entries = await unpackInThread({ ...job, spoolPath: join(folder, 's1') }, AbortSignal.timeout(30_000))
+    const entries = await unpackInThread({ ...job, spoolPath: join(directory, 's1') }, AbortSignal.timeout(30_000))
     expect(entries.map((entry) => entry.path)).toContain('./bin/run.sh')
     const limits = { ...LIMITS, files: 1 }
-    const refused = unpackInThread({ ...job, limits, spoolPath: join(folder, 's2') }, AbortSignal.timeout(30_000))
-    await expect(refused).rejects.toThrow(/more than 1 files/)
+    const rejected = unpackInThread({ ...job, limits, spoolPath: join(directory, 's2') }, AbortSignal.timeout(30_000))
+    await expect(rejected).rejects.toThrow(/more than 1 files/)
   })
 
-  withArchivers('stops at once when the signal fires', async () => {
+  withArchivers('stops unpacking immediately when the signal is aborted', async () => {
     const controller = new AbortController()
-    const path = join(folder, 'slow')
+    const path = join(directory, 'slow')
     await writeFile(path, tarOf('pax', '-j'))
-    const job = { path, spoolPath: join(folder, 's3'), stated: undefined, limits: LIMITS }
+    const job = { path, spoolPath: join(directory, 's3'), stated: undefined, limits: LIMITS }
     const running = unpackInThread(job, controller.signal)
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')

@@ -26,7 +26,7 @@ function parse(changes: Record<string, unknown> = {}) {
   return parseDownloadDocument({ ...complete, ...changes }, source)
 }
 
-function refusal(changes: Record<string, unknown>) {
+function expectRejection(changes: Record<string, unknown>) {
   const error = thrownBy(() => parse(changes))
   expect(error.code).toBe('UPSTREAM_INVALID')
   expect(error.fields).toMatchObject({
@@ -37,8 +37,8 @@ function refusal(changes: Record<string, unknown>) {
   return error.message
 }
 
-describe('parseDownloadDocument', () => {
-  it('keeps all that the origin says', () => {
+describe('parseDownloadMetadata', () => {
+  it("keeps every field of the origin's download metadata", () => {
     const body = { ...complete, unknown: { kept: true } }
     expect(parseDownloadDocument(body, source)).toEqual({
       kind: 'published',
@@ -56,28 +56,28 @@ describe('parseDownloadDocument', () => {
     })
   })
 
-  it('keeps the file name as given, however it is built', () => {
+  it('keeps an unconventional archive file name unchanged', () => {
     const filename = 'terraform-provider-other_v1.2.0+1_linux_amd64.ZIP'
     expect(parse({ filename }).filename).toBe(filename)
   })
 
   it.each([undefined, null, '', 1, '.', '..', 'a/b.zip', '/a.zip', 'a\\b.zip', 'a\u0000.zip', 'a\n.zip', ['a.zip']])(
-    'refuses a file name that is none: %j',
+    'rejects the invalid file name %j',
     (filename) => {
-      expect(refusal({ filename })).toContain('filename')
+      expect(expectRejection({ filename })).toContain('filename')
     },
   )
 
-  it('takes the digest in any letter case, and none for what is no digest', () => {
+  it('accepts a shasum in any letter case, and ignores an invalid one', () => {
     expect(parse({ shasum: DIGEST.toUpperCase() }).shasum).toBe(DIGEST)
     for (const shasum of [undefined, null, '', 'abc', 1, `${DIGEST}0`]) expect(parse({ shasum }).shasum).toBeUndefined()
   })
 
-  it('refuses the document of another platform', () => {
-    expect(refusal({ os: 'darwin' })).toContain('"os" is "darwin"')
-    expect(refusal({ arch: 'arm64' })).toContain('linux_amd64')
-    expect(refusal({ os: '' })).toContain('"os"')
-    expect(refusal({ arch: 1 })).toContain('"arch"')
+  it('rejects download metadata for a different platform', () => {
+    expect(expectRejection({ os: 'darwin' })).toContain('"os" is "darwin"')
+    expect(expectRejection({ arch: 'arm64' })).toContain('linux_amd64')
+    expect(expectRejection({ os: '' })).toContain('"os"')
+    expect(expectRejection({ arch: 1 })).toContain('"arch"')
     expect(parse({ os: undefined, arch: null }).platform).toEqual({ os: 'linux', arch: 'amd64' })
   })
 
@@ -88,7 +88,7 @@ describe('parseDownloadDocument', () => {
     ['../../SUMS', 'https://reg.example.test/api/tf/acme/widget/1.2.0/SUMS'],
     ['//cdn.example.test/x', 'https://cdn.example.test/x'],
     ['http://cdn.example.test/v0.2.1+1/x', 'http://cdn.example.test/v0.2.1+1/x'],
-  ])('resolves %s against the final URL of the document', (reference, expected) => {
+  ])('resolves the link %s against the final URL of the metadata', (reference, expected) => {
     const document = parse({ download_url: reference, shasums_url: reference, shasums_signature_url: reference })
     expect([document.archiveUrl, document.sumsUrl, document.signatureUrl]).toEqual([expected, expected, expected])
   })
@@ -104,27 +104,27 @@ describe('parseDownloadDocument', () => {
     1,
     {},
     ['x'],
-  ])('refuses a URL that no client would fetch: %j', (url) => {
-    expect(refusal({ download_url: url })).toContain('download_url')
-    expect(refusal({ shasums_url: url })).toContain('shasums_url')
-    expect(refusal({ shasums_signature_url: url })).toContain('shasums_signature_url')
+  ])('rejects a URL that no client would fetch: %j', (url) => {
+    expect(expectRejection({ download_url: url })).toContain('download_url')
+    expect(expectRejection({ shasums_url: url })).toContain('shasums_url')
+    expect(expectRejection({ shasums_signature_url: url })).toContain('shasums_signature_url')
   })
 
-  it.each([undefined, null, '', ' '])('takes %j for no checksum URL, but not for no archive URL', (url) => {
+  it.each([undefined, null, '', ' '])('allows %j as the checksum URL, but not as the archive URL', (url) => {
     const document = parse({ shasums_url: url, shasums_signature_url: url })
     expect([document.sumsUrl, document.signatureUrl]).toEqual([undefined, undefined])
-    expect(refusal({ download_url: url })).toContain('download_url')
+    expect(expectRejection({ download_url: url })).toContain('download_url')
   })
 
   it.each([undefined, null, {}, { gpg_public_keys: null }, { gpg_public_keys: [] }, { gpg_public_keys: [null, {}] }])(
-    'takes %j for no keys, without a crash',
+    'treats the signing_keys value %j as having no keys',
     (signing_keys) => {
       expect(parse({ signing_keys }).signingKeys).toEqual([])
     },
   )
 
   it.each([{ ascii_armor: '' }, { ascii_armor: null }, { ascii_armor: 1, key_id: 'A' }, { key_id: 'A' }])(
-    'never takes a key that it cannot read for no key: %j',
+    'keeps an unreadable key, so that the release does not look unsigned: %j',
     (entry) => {
       expect(parse({ signing_keys: { gpg_public_keys: [entry] } }).signingKeys).toEqual([
         { asciiArmor: '', document: entry },
@@ -141,17 +141,17 @@ describe('parseDownloadDocument', () => {
     { gpg_public_keys: 'x' },
     { gpg_public_keys: ['x'] },
     { gpg_public_keys: [[]] },
-  ])('never takes a damaged list of keys for an empty one: %j', (signing_keys) => {
-    expect(refusal({ signing_keys })).toMatch(/signing_keys|gpg_public_keys/)
+  ])('rejects a malformed key list instead of treating it as empty: %j', (signing_keys) => {
+    expect(expectRejection({ signing_keys })).toMatch(/signing_keys|gpg_public_keys/)
   })
 
-  it('keeps keys in their order, none added or merged', () => {
+  it('keeps signing keys in order, including duplicates', () => {
     const keys = ['b', 'a', 'b'].map((ascii_armor) => ({ ascii_armor }))
     const { signingKeys } = parse({ signing_keys: { gpg_public_keys: keys } })
     expect(signingKeys.map((key) => key.asciiArmor)).toEqual(['b', 'a', 'b'])
   })
 
-  it('takes stated hashes of this platform only, known schemes only, each once', () => {
+  it("reads only this platform's hashes from `packages`, without unknown schemes or duplicates", () => {
     const zh = `zh:${DIGEST}`
     const h1 = 'h1:yZ6W9xVRg/J+CsYC5zefHGnaygOxVVCk34uidFslHV4='
     const packages = {
@@ -164,7 +164,7 @@ describe('parseDownloadDocument', () => {
     }
   })
 
-  it('throws errors of ours only, for any JSON', () => {
+  it('throws only UPSTREAM_INVALID, for any JSON input', () => {
     const json = fc.oneof(fc.jsonValue(), fc.webUrl(), fc.string())
     const keys = fc.oneof(json, fc.record({ gpg_public_keys: fc.oneof(json, fc.array(json)) }))
     const changes = fc.record(
@@ -193,7 +193,7 @@ describe('parseDownloadDocument', () => {
     )
   })
 
-  it('reads the document that it keeps as it read it first', () => {
+  it('gives the same result when the stored metadata is parsed again', () => {
     const text = fc.oneof(fc.webPath(), fc.webUrl(), fc.constantFrom('x.zip', '?a=%2B', ''))
     const changes = fc.record({ download_url: text, shasums_url: text, protocols: fc.array(fc.string()) })
     fc.assert(
@@ -206,7 +206,7 @@ describe('parseDownloadDocument', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('parses a megabyte of download metadata within 2 s of CPU time', () => {
     const long = 'a'.repeat(1e6)
     const keys = { gpg_public_keys: Array.from({ length: 50_000 }, () => ({ ascii_armor: 'x' })) }
     const packages = { linux_amd64: { hashes: Array.from({ length: 50_000 }, () => 'h1:x') } }
@@ -222,7 +222,7 @@ describe('parseDownloadDocument', () => {
   })
 })
 
-describeVectors('real download documents', () => {
+describeVectors('real download metadata', () => {
   const derived = 'opentofu-registry/v1-derived/v1/providers'
   it.each([
     [
@@ -291,7 +291,7 @@ describeVectors('real download documents', () => {
       0,
       'terraform-provider-curl_0.7.0_darwin_amd64.zip',
     ],
-  ])('are read whole: %s', (path, platform, keys, filename) => {
+  ])('the real download metadata %s is parsed completely', (path, platform, keys, filename) => {
     const document = parseDownloadDocument(readJsonVector(path), { documentUrl, platform: parsePlatform(platform) })
     expect(document.filename).toBe(filename)
     expect(document.shasum).toMatch(/^[0-9a-f]{64}$/)
@@ -302,7 +302,7 @@ describeVectors('real download documents', () => {
     expect(document.signatureUrl).toBe(document.document.shasums_signature_url)
   })
 
-  it('give the h1 of `packages` for a platform that is in it, nothing for another', () => {
+  it("OpenTofu's `packages` field gives hashes only for the platforms that it lists", () => {
     const body = readJsonVector('responses/registry.opentofu.org/docs_download_with_packages.json')
     expect(parseDownloadDocument(body, source).statedHashes).toEqual([])
     const darwin = { ...(body as object), os: 'darwin' }

@@ -26,7 +26,7 @@ function variablesOf(target: GitTarget, text: string): Record<string, string> {
   return Object.fromEntries(Array.from(printed.matchAll(/^(GIT_CONFIG_\w+)=(.*)$/gm), (match) => match.slice(1)))
 }
 
-test("the settings for CI do not apply to the job's checkout", () => {
+test("the git settings for CI do not apply to the job's own checkout", () => {
   const print = (target: GitTarget) =>
     parse(formatGitClientConfiguration({ ...options, target, hasOwnAuthority: false }))
   expect(print('github')).toEqual([{ run: 'terraform init', env: expect.any(Object) }])
@@ -42,15 +42,15 @@ const URLS = {
 }
 
 test.runIf(hasPrograms('git')).each(GIT_TARGETS)(
-  '%s: git asks the mirror for the repositories of its hosts, however they are named, and still pushes to the hosts',
+  'with the %s settings, git fetches every URL form from the mirror, but pushes to the original host',
   async (target) => {
-    await using folder = await makeTempFolder()
-    const file = join(folder.path, 'gitconfig')
+    await using directory = await makeTempFolder()
+    const file = join(directory.path, 'gitconfig')
     const text = formatGitClientConfiguration({ ...options, target, hasOwnAuthority: true })
     await writeFile(file, target === 'gitconfig' ? text : '')
     const git = (...args: string[]): string =>
       execFileSync('git', args, {
-        cwd: folder.path,
+        cwd: directory.path,
         encoding: 'utf8',
         env: {
           ...BASE_ENV,
@@ -59,7 +59,7 @@ test.runIf(hasPrograms('git')).each(GIT_TARGETS)(
           ...variablesOf(target, text),
         },
       }).trim()
-    for (const [url, asked] of Object.entries(URLS)) expect(git('ls-remote', '--get-url', url)).toBe(asked)
+    for (const [url, rewritten] of Object.entries(URLS)) expect(git('ls-remote', '--get-url', url)).toBe(rewritten)
     git('init', '--quiet')
     for (const url of Object.keys(URLS)) {
       git('config', 'remote.origin.url', url)

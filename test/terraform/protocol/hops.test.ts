@@ -3,11 +3,11 @@ import { expect, test } from 'vitest'
 import { formatHops, parseHops } from '../../../src/terraform/protocol/hops.ts'
 import { cpuMs } from './only-mirror-errors.ts'
 
-test('hops survive the way through a header, nearest last', () => {
+test('the Terramirror-Hops header lists mirror instances in order, nearest last', () => {
   expect(parseHops(formatHops(['a', 'b-1'], 'c'))).toEqual(['a', 'b-1', 'c'])
 })
 
-test('parsing is the inverse of printing, up to the 16 hops that are read', () => {
+test('parsing the hops header is the inverse of formatting it, up to 16 hops', () => {
   const name = fc.stringMatching(/^[A-Za-z0-9-]{1,64}$/)
   fc.assert(
     fc.property(fc.array(name, { maxLength: 20 }), name, (hops, last) => {
@@ -16,12 +16,12 @@ test('parsing is the inverse of printing, up to the 16 hops that are read', () =
   )
 })
 
-test('no header means no hops', () => {
+test('a missing or empty hops header gives an empty list', () => {
   expect(parseHops(undefined)).toEqual([])
   expect(parseHops('')).toEqual([])
 })
 
-test('whatever a stranger sends, there are at most 16 hops and all are names', () => {
+test('any hops header is parsed into at most 16 valid instance names', () => {
   fc.assert(
     fc.property(
       fc.oneof(
@@ -37,7 +37,7 @@ test('whatever a stranger sends, there are at most 16 hops and all are names', (
   )
 })
 
-test('a megabyte takes no longer', () => {
+test('a hops header of a megabyte is parsed within 2 s of CPU time', () => {
   for (const header of ['a'.repeat(1e6), ','.repeat(1e6), ' '.repeat(1e6), 'a, '.repeat(3e5)]) {
     expect(cpuMs(() => parseHops(header))).toBeLessThan(2000)
   }

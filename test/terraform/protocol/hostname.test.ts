@@ -27,7 +27,7 @@ describe('parseHostname', () => {
     ['ΣΑΣ.gr', 'xn--mxa9ab.gr'],
     ['bücher.xn--tda.example', 'xn--bcher-kva.xn--tda.example'],
     [`${'a'.repeat(63)}.test`, `${'a'.repeat(63)}.test`],
-  ])('gives one host one spelling, as terraform-svchost does: %s', (text, expected) => {
+  ])('normalizes the host %s as terraform-svchost does', (text, expected) => {
     expect(parseHostname(text)).toBe(expected)
   })
 
@@ -106,16 +106,16 @@ describe('parseHostname', () => {
     `${'ü'.repeat(64)}.test`,
     `${'abcdefg.'.repeat(32)}test`,
     'a'.repeat(1000),
-  ])('refuses what is no registry host as hostile: %j', (text) => {
+  ])('rejects the invalid registry host %j with HOSTILE_INPUT', (text) => {
     expect(thrownBy(() => parseHostname(text)).code).toBe('HOSTILE_INPUT')
   })
 
-  it('shows no password of a user-info in the error', () => {
+  it('does not reveal the password of user:password@host in its error', () => {
     const error = thrownBy(() => parseHostname('user:s3cret@example.com'))
     expect(JSON.stringify([error.message, error.fields])).not.toContain('s3cret')
   })
 
-  it('accepts every ordinary name, in any letter case, and prints what it parses back to itself', () => {
+  it('accepts every ordinary host name in any letter case, and is idempotent', () => {
     const domain = fc.domain().filter((name) => !/(?:^|\.)..--/.test(name))
     fc.assert(
       fc.property(domain, fc.option(fc.integer({ min: 1, max: 65535 }), { nil: undefined }), (name, port) => {
@@ -128,7 +128,7 @@ describe('parseHostname', () => {
     )
   })
 
-  it('gives only canonical values, which URLs keep as they are, whatever the input', () => {
+  it('returns only canonical host names that URL parsing leaves unchanged', () => {
     const character = fc.oneof(
       fc.constantFrom(...'abxn019-.:@[]%/\\ _'),
       fc.constantFrom(
@@ -172,7 +172,7 @@ describe('parseHostname', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('rejects a host name of a megabyte within 2 s of CPU time', () => {
     for (const text of [
       'a'.repeat(1e6),
       'a.'.repeat(5e5),
@@ -186,7 +186,7 @@ describe('parseHostname', () => {
 })
 
 describe('displayHostname', () => {
-  it('shows Unicode and keeps the port', () => {
+  it('shows a punycode host as Unicode, and keeps the port', () => {
     expect(displayHostname(parseHostname('xn--bcher-kva.example:8443'))).toBe('bücher.example:8443')
     expect(displayHostname(parseHostname('registry.terraform.io'))).toBe('registry.terraform.io')
   })

@@ -24,7 +24,7 @@ describe('parseModuleAddress', () => {
     { name: 'a'.repeat(65) },
     { targetSystem: 'AWS' },
     { targetSystem: 'a-b' },
-  ])('refuses what no client asks for: %j', (part) => {
+  ])("rejects a module address outside Terraform's grammar: %j", (part) => {
     expect(thrownBy(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('INVALID_ADDRESS')
   })
 
@@ -35,11 +35,11 @@ describe('parseModuleAddress', () => {
     { targetSystem: 'a\\b' },
     { namespace: 'a'.repeat(500) },
     { hostname: '127.0.0.1' },
-  ])('takes hostile bytes for hostile: %j', (part) => {
+  ])('rejects a malicious module address with HOSTILE_INPUT: %j', (part) => {
     expect(thrownBy(() => parseModuleAddress({ ...PARTS, ...part })).code).toBe('HOSTILE_INPUT')
   })
 
-  it('parsing and formatting are inverse, and only a MirrorError is thrown', () => {
+  it('parses a formatted module address back to itself, and throws only MirrorError', () => {
     const text = fc.oneof(
       fc.string(),
       fc.stringMatching(/^[a-z.]{1,9}\.test\/[A-Za-z_-]{1,5}\/[A-Za-z0-9]{1,5}\/[a-z0-9]{1,4}$/),

@@ -5,12 +5,13 @@ import { thrownBy } from './only-mirror-errors.ts'
 
 const ENDPOINT = new URL('https://reg.test/api/v1/modules/acme/net/aws/1.0.0/download')
 
-function answer(parts: { status?: number; header?: string; body?: string; endpoint?: URL }): ModuleDownloadResponse {
+function response(parts: { status?: number; header?: string; body?: string; endpoint?: URL }): ModuleDownloadResponse {
   const { status = 204, header, body = '', endpoint = ENDPOINT } = parts
   return { status, header, body: Buffer.from(body), endpoint }
 }
 
-const locate = (parts: Parameters<typeof answer>[0]) => formatModuleSource(parseModuleLocation(answer(parts)).source)
+const locate = (parts: Parameters<typeof response>[0]) =>
+  formatModuleSource(parseModuleLocation(response(parts)).source)
 
 describe('parseModuleLocation', () => {
   it.each([
@@ -24,7 +25,7 @@ describe('parseModuleLocation', () => {
       '200 with both: JSON wins',
       { status: 200, header: 'https://no.test/', body: '{"location":"https://h.test/x.zip"}' },
     ],
-  ])('reads every form of answer: %s', (_, parts) => {
+  ])('reads the module location from a response of %s', (_, parts) => {
     expect(locate(parts)).toBe('https://h.test/x.zip')
   })
 
@@ -34,36 +35,36 @@ describe('parseModuleLocation', () => {
     ['../x.zip//sub?token=a%2Bb', 'https://reg.test/api/v1/modules/acme/net/aws/x.zip//sub?token=a%2Bb'],
     ['/a%2Fb.tgz//*?archive=tar.gz', 'https://reg.test/a%2Fb.tgz//*'],
     ['git::https://h.test/r.git//sub?ref=v1', 'git::https://h.test/r.git//sub?ref=v1'],
-  ])('resolves %s against the URL that was asked, escapes kept once', (header, expected) => {
+  ])('resolves the location %s against the request URL, without double escaping', (header, expected) => {
     expect(locate({ header })).toBe(expected)
   })
 
-  it('does not add our own user name to relative locations', () => {
+  it("does not copy the mirror's credentials into relative locations", () => {
     const endpoint = new URL(ENDPOINT)
     endpoint.username = 'me'
     endpoint.password = 'secret'
     expect(locate({ header: './x.zip', endpoint })).not.toContain('secret')
   })
 
-  it('reads whether the origin wants its token with the archive request', () => {
+  it("reads use_registry_credentials, which sends the origin's token with the archive request", () => {
     const body = '{"location":"https://h.test/x.zip","use_registry_credentials":true}'
-    expect(parseModuleLocation(answer({ status: 200, body })).withOriginToken).toBe(true)
-    expect(parseModuleLocation(answer({ header: 'https://h.test/x.zip' })).withOriginToken).toBe(false)
+    expect(parseModuleLocation(response({ status: 200, body })).withOriginToken).toBe(true)
+    expect(parseModuleLocation(response({ header: 'https://h.test/x.zip' })).withOriginToken).toBe(false)
   })
 
   it.each([{}, { header: '' }, { status: 200, body: '[]' }, { status: 200, body: '{"location":7}' }])(
-    'without a location it is an answer that is wrong, not an absence: %j',
+    'treats a response without a location as invalid, not as a missing module: %j',
     (parts) => {
-      const error = thrownBy(() => parseModuleLocation(answer(parts)))
+      const error = thrownBy(() => parseModuleLocation(response(parts)))
       expect(error.code).toBe('UPSTREAM_INVALID')
       expect(error.message).toContain('no location')
     },
   )
 
   it.each(['files/x.tgz', 'hashicorp/consul/aws', 's3::https://s3.amazonaws.com/x.zip', 'hg::https://h.test/x'])(
-    'refuses %s',
+    'rejects the unsupported module location %s',
     (header) => {
-      expect(thrownBy(() => parseModuleLocation(answer({ header }))).code).toBe('MODULE_SOURCE_REFUSED')
+      expect(thrownBy(() => parseModuleLocation(response({ header }))).code).toBe('MODULE_SOURCE_REFUSED')
     },
   )
 })

@@ -74,12 +74,12 @@ describe('parseModuleSource', () => {
       'https://h.test/x.tar.tbz2?archive=&checksum=&filename=x',
       'archive https://h.test/x.tar.tbz2?filename=x tar.bz2 in=',
     ],
-  ])('reads %s', (text, expected) => {
+  ])('parses the module source %s', (text, expected) => {
     expect(parse(text)).toBe(expected)
   })
 
   it.each(['git::https://me:secret%21@h.test/x', 'https://me:secret%21@h.test/x.zip'])(
-    'reads the login of %s, and never formats it',
+    'extracts the credentials of %s, and omits them when formatting',
     (text) => {
       const source = parseModuleSource(text)
       expect(source).toMatchObject({ login: { user: 'me', password: 'secret!' } })
@@ -87,7 +87,7 @@ describe('parseModuleSource', () => {
     },
   )
 
-  it('takes gitlab.com for a registry, but not github.com', () => {
+  it('treats gitlab.com as a registry, but github.com as a git host', () => {
     expect(parse('gitlab.com/acme/net/aws')).toBe('registry gitlab.com/acme/net/aws')
     expect(parseModuleSource('github.com/acme/net/aws').kind).toBe('git')
   })
@@ -115,7 +115,7 @@ describe('parseModuleSource', () => {
     ['https:h.test/x.zip', ''],
     ['files/x.tgz', ''],
     ['', ''],
-  ])('refuses %s and names the scheme, without repeating what may be secret', (text, scheme) => {
+  ])('rejects the module source %s, and names its scheme without revealing secrets', (text, scheme) => {
     const error = thrownBy(() => parseModuleSource(text))
     expect(error.is('MODULE_SOURCE_REFUSED')).toBe(true)
     expect(error.fields).toMatchObject({ scheme })
@@ -171,14 +171,14 @@ describe('parseModuleSource', () => {
     )
   })
 
-  it('takes linear time, and throws only a MirrorError', () => {
+  it('parses huge module sources quickly, and throws only MirrorError', () => {
     for (const text of ['a/'.repeat(500_000), 'git::'.repeat(200_000), '?&'.repeat(500_000), '//'.repeat(500_000)]) {
       expect(cpuMs(() => outcome(() => parseModuleSource(text)))).toBeLessThan(500)
     }
   })
 })
 
-describeVectors('every real source string', () => {
+describeVectors('real module sources', () => {
   interface Forms {
     readonly x_terraform_get_values: readonly { readonly value: string; readonly kind: string }[]
     readonly module_source_strings: readonly { readonly value: string }[]
@@ -189,7 +189,7 @@ describeVectors('every real source string', () => {
     forms = readJsonVector('responses/module-source-forms.json') as Forms
   })
 
-  it('is the same as in go-getter', () => {
+  it('short forms of module sources are expanded as in go-getter', () => {
     for (const { given, expands_to } of forms.go_getter_detection) {
       const [a, b] = [given, expands_to].map((text) => outcome(() => parse(text)))
       if (isMirrorError(a) && isMirrorError(b)) expect(a.fields).toEqual(b.fields)
@@ -214,20 +214,20 @@ describeVectors('every real source string', () => {
     [/^malformed/, /^refused git$/],
   ]
 
-  it('matches the kind that the data set names', () => {
+  it('each real X-Terraform-Get value is parsed as the kind that the data set names', () => {
     const endpoint = new URL('https://reg.test/v1/modules/a/b/c/1.0.0/download')
     for (const { value, kind } of forms.x_terraform_get_values) {
-      const answer = { status: 204, header: value, body: Buffer.alloc(0), endpoint }
-      const result = outcome(() => show(parseModuleLocation(answer).source))
-      const verdict = isMirrorError(result)
+      const response = { status: 204, header: value, body: Buffer.alloc(0), endpoint }
+      const result = outcome(() => show(parseModuleLocation(response).source))
+      const summary = isMirrorError(result)
         ? `refused ${'scheme' in result.fields ? result.fields.scheme : '?'}`
         : result
-      expect(verdict, value).toMatch(KINDS.find(([named]) => named.test(kind))?.[1] ?? /no rule/)
+      expect(summary, value).toMatch(KINDS.find(([named]) => named.test(kind))?.[1] ?? /no rule/)
     }
     expect(forms.x_terraform_get_values).toHaveLength(26)
   })
 
-  it('has the expected number of each kind, and of refused ones by scheme', () => {
+  it('real module sources have the expected counts by kind and by rejected scheme', () => {
     const tally: Record<string, number> = {}
     for (const { value } of forms.module_source_strings) {
       const result = outcome(() => parseModuleSource(value))

@@ -21,11 +21,11 @@ describe('parseModuleVersion', () => {
     ['1.0.0~pre+a~b', '1.0.0-~pre+a~b'],
     ['1.0.0-', '1.0.0--'],
     ...['V1.0.0', '1.0.0.', '1.0.0+', '1.0.0-a..b', '1.0.0_1', ' 1.0.0', '1.0.0\n'].map((text) => [text, undefined]),
-  ])('reads %j as %s', (text = '', expected) => {
+  ])('parses the module version %j as %s', (text = '', expected) => {
     expect(parseModuleVersion(text)).toBe(expected)
   })
 
-  it('agrees with parseVersion wherever that accepts the text, and its results are canonical and can be sorted', () => {
+  it('agrees with parseVersion on provider versions, and returns canonical, sortable versions', () => {
     fc.assert(
       fc.property(fc.stringMatching(/^[01]{1,2}(\.[01]){0,3}[-+.~a01]{0,6}$/), (text) => {
         const version = parseModuleVersion(text)
@@ -40,12 +40,12 @@ describe('parseModuleVersion', () => {
 })
 
 describe('parseModuleVersions', () => {
-  it('ignores the case of keys, as clients do', () => {
+  it('ignores the case of JSON keys, as clients do', () => {
     const body = { Modules: [{ VERSIONS: [{ version: '0.1.0', Version: '1.0.0' }] }] }
     expect(parseModuleVersions(body, SOURCE).versions).toEqual([{ version: '1.0.0', spelling: '1.0.0' }])
   })
 
-  it('lists canonical versions with the spelling that requests to the origin need', () => {
+  it("lists canonical versions, and keeps the origin's spelling for requests", () => {
     expect(list('v0.0.5', '20.02.10', '1.1', '2.0.0-rc.1').versions).toEqual([
       { version: '0.0.5', spelling: 'v0.0.5' },
       { version: '1.1.0', spelling: '1.1' },
@@ -55,7 +55,7 @@ describe('parseModuleVersions', () => {
   })
 
   it.each([[['1.0', 'v1.0.0', '1.0.0']], [['1.0.0', 'v1.0.0', '1.0']], [['v1.0.0', '1.0.0', '1']]])(
-    'of several spellings of one version the exact one wins, the others are reported: %j',
+    'prefers the canonical spelling of a version, and reports the duplicates: %j',
     (spellings) => {
       const { versions, problems } = list(...spellings)
       expect(versions).toEqual([{ version: '1.0.0', spelling: '1.0.0' }])
@@ -63,7 +63,7 @@ describe('parseModuleVersions', () => {
     },
   )
 
-  it('prefers the spelling with a v to others', () => {
+  it('prefers v1.0.0 to 1.0 if the origin lists both', () => {
     expect(list('1.0', 'v1.0.0').versions).toEqual([{ version: '1.0.0', spelling: 'v1.0.0' }])
   })
 
@@ -73,13 +73,13 @@ describe('parseModuleVersions', () => {
     expect(problems).toHaveLength(4)
   })
 
-  it('reads only the first module', () => {
+  it('reads only the first element of "modules"', () => {
     const body = { modules: [{ versions: [{ version: '1.0.0' }] }, { versions: [{ version: '2.0.0' }] }] }
     expect(parseModuleVersions(body, SOURCE).versions).toHaveLength(1)
   })
 
   it.each([null, {}, { modules: [] }, { modules: [null] }, { modules: [{ versions: {} }] }, { versions: [] }])(
-    'takes %j for no list at all, and tells no secret',
+    "rejects %j as a version list, without revealing the URL's query",
     (body) => {
       const error = thrownBy(() => parseModuleVersions(body, SOURCE))
       expect(error.code).toBe('UPSTREAM_INVALID')
@@ -105,10 +105,10 @@ describe('parseModuleVersions', () => {
   })
 })
 
-describeVectors('every module file of the registry', () => {
+describeVectors('the module files of the OpenTofu registry', () => {
   const root = sharedData('vectors/opentofu-registry/modules/')
 
-  it('lists every version except those that it reports', () => {
+  it('every real module version is either listed or reported as a problem', () => {
     const files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((name) => /\.json(\.gz)?$/.test(name))
     expect(files).toHaveLength(24)
     let total = 0

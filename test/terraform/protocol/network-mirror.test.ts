@@ -19,7 +19,7 @@ const zh = zipHash(assertSha256('a'.repeat(64)))
 const linux = parsePlatform('linux_amd64')
 const darwin = parsePlatform('darwin_arm64')
 
-describe('indexDocument', () => {
+describe('buildMirrorIndexJson', () => {
   it('lists each version once, ascending', () => {
     const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+b1', '1.10.0'].map(assertVersion)
     expect(JSON.stringify(indexDocument(versions))).toBe(
@@ -27,13 +27,13 @@ describe('indexDocument', () => {
     )
   })
 
-  it('is an empty object for no versions, never null', () => {
+  it('gives an empty object, never null, if there are no versions', () => {
     expect(indexDocument([])).toEqual({ versions: {} })
   })
 })
 
-describe('versionDocument', () => {
-  it('lists zh before h1, each hash once, platforms sorted', () => {
+describe('buildMirrorVersionJson', () => {
+  it('sorts platforms, removes duplicate hashes, and lists zh before h1', () => {
     const document = versionDocument([
       { platform: linux, url: 'a.zip', hashes: [h1('B'), zh, h1('A'), zh] },
       { platform: darwin, url: 'b.zip', hashes: [zh] },
@@ -48,11 +48,11 @@ describe('versionDocument', () => {
     )
   })
 
-  it('is 200 material without archives too, so that clients go on to their next source', () => {
+  it('builds a valid VERSION.json without archives, so that clients try their next source', () => {
     expect(versionDocument([])).toEqual({ archives: {} })
   })
 
-  it('never lists an archive without a hash, without a URL, or twice', () => {
+  it('throws for an archive without a hash or URL, and for a duplicate platform', () => {
     expect(() => versionDocument([{ platform: linux, url: 'a.zip', hashes: [] }])).toThrow('without a hash')
     expect(() => versionDocument([{ platform: linux, url: '', hashes: [zh] }])).toThrow('without a URL')
     const twice = { platform: linux, url: 'a.zip', hashes: [zh] }

@@ -1,6 +1,6 @@
 import { isMirrorError, type MirrorError } from '../../../src/base/errors.ts'
 
-/** The result, or the error of ours that was thrown; every other error passes through and fails the test. */
+/** Any other error is rethrown, and fails the test. */
 export function outcome<T>(parse: () => T): T | MirrorError {
   try {
     return parse()
@@ -10,14 +10,14 @@ export function outcome<T>(parse: () => T): T | MirrorError {
   }
 }
 
-/** The error of ours that `parse` throws. Fails if it returns. */
+/** Fails if `parse` does not throw. */
 export function thrownBy(parse: () => unknown): MirrorError {
   const result = outcome(parse)
   if (isMirrorError(result)) return result
   throw new Error(`expected an error, got ${JSON.stringify(result)}`)
 }
 
-/** How much of the processor `work` takes, in milliseconds. Whatever else the machine does is not counted. */
+/** Counts only this thread, so other load on the machine does not matter. */
 export function cpuMs(work: () => unknown): number {
   const before = process.threadCpuUsage()
   work()

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { findOriginKey } from '../../../src/terraform/protocol/origin-key.ts'
 
-it('a host belongs to its own entry, else to the longest pattern that it is below', () => {
+it('a host matches its exact entry in origins, or else the longest wildcard pattern', () => {
   const keys = ['*.example', '*.corp.example', 'a.corp.example']
   expect(findOriginKey(keys, 'a.corp.example')).toBe('a.corp.example')
   expect(findOriginKey(keys, 'b.corp.example')).toBe('*.corp.example')

@@ -7,13 +7,13 @@ import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
 const HEX = '61ad9739e7d6fca8fddef269cb2ba7285f0632f5f27660755662550e1f69e4bb'
 
 describe('parseSha256', () => {
-  it('gives lower case for any letter case', () => {
+  it('converts a digest to lower case', () => {
     expect(parseSha256(HEX.toUpperCase())).toBe(HEX)
     expect(zipHash(assertSha256(HEX))).toBe(`zh:${HEX}`)
   })
 
   it.each(['', HEX.slice(1), `${HEX}0`, `${HEX}\n`, ` ${HEX}`, `g${HEX.slice(1)}`])(
-    'is undefined for anything else: %j',
+    'rejects the invalid SHA-256 digest %j',
     (text) => {
       expect(parseSha256(text)).toBeUndefined()
       expect(thrownBy(() => assertSha256(text)).code).toBe('INVALID_ADDRESS')
@@ -21,7 +21,7 @@ describe('parseSha256', () => {
   )
 })
 
-it('a digest throws errors of ours only, is its own spelling, and takes no longer for a megabyte', () => {
+it('assertSha256 returns a canonical digest or throws INVALID_ADDRESS, quickly even for a megabyte', () => {
   const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9a-fA-F]{63,65}$/))
   fc.assert(
     fc.property(text, (input) => {
@@ -38,7 +38,7 @@ it('a digest throws errors of ours only, is its own spelling, and takes no longe
 })
 
 describe('parsePackageHash', () => {
-  it('takes zh in any letter case, h1 as it is, and no other scheme', () => {
+  it('lower-cases zh hashes, keeps h1 hashes, and rejects other schemes', () => {
     expect(parsePackageHash(`zh:${HEX.toUpperCase()}`)).toBe(`zh:${HEX}`)
     expect(parsePackageHash('h1:yZ6W9xVRg/J+CsYC5zefHGnaygOxVVCk34uidFslHV4=')).toBe(
       'h1:yZ6W9xVRg/J+CsYC5zefHGnaygOxVVCk34uidFslHV4=',
@@ -47,7 +47,7 @@ describe('parsePackageHash', () => {
       expect(parsePackageHash(text)).toBeUndefined()
   })
 
-  it('is the identity on what it returns, and takes no longer for a megabyte', () => {
+  it('parses a package hash idempotently, and handles a megabyte quickly', () => {
     const text = fc.oneof(
       fc.string(),
       fc.stringMatching(/^zh:[0-9a-fA-F]{64}$/),

@@ -6,7 +6,7 @@ import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
 
 describe('parsePlatform', () => {
   it.each(['linux_amd64', 'darwin_arm64', 'windows_386', 'plan9_arm', 'solaris_amd64'])(
-    'takes any words: %s',
+    'accepts the platform %s',
     (text) => {
       expect(formatPlatform(parsePlatform(text))).toBe(text)
     },
@@ -24,11 +24,11 @@ describe('parsePlatform', () => {
     'li-nux_a',
     'linux_amd64\n',
     `${'a'.repeat(33)}_b`,
-  ])('calls everything else an invalid address: %j', (text) => {
+  ])('rejects the malformed platform %j', (text) => {
     expect(thrownBy(() => parsePlatform(text)).code).toBe('INVALID_ADDRESS')
   })
 
-  it('is the inverse of formatPlatform, throws errors of ours only, and takes no longer for a megabyte', () => {
+  it('is the inverse of formatPlatform, throws only MirrorError, and handles a megabyte quickly', () => {
     fc.assert(
       fc.property(fc.oneof(fc.string(), fc.stringMatching(/^[a-z0-9]{1,9}_[a-z0-9_]{1,9}$/)), (text) => {
         const platform = outcome(() => parsePlatform(text))
@@ -41,7 +41,7 @@ describe('parsePlatform', () => {
 })
 
 describe('toPlatform', () => {
-  it('is undefined where one of the two is no word', () => {
+  it('returns undefined if the OS or the architecture is invalid', () => {
     expect(toPlatform('linux', 'amd64')).toEqual({ os: 'linux', arch: 'amd64' })
     for (const [os, arch] of [
       ['linux', undefined],

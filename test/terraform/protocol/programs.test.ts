@@ -17,7 +17,7 @@ import { parseWarmWords } from '../../../src/terraform/protocol/warm-source.ts'
 const version = fc.stringMatching(/^[1-9]\.[0-9]\.[1-9][0-9]?(-(alpha2024|rc)[1-9])?$/)
 
 describe('release paths', () => {
-  test('lead back to the program, version and platform that they were made for', () => {
+  test('a download path parses back to its program, version and platform', () => {
     const platform = fc.record({ os: fc.constantFrom('linux', 'windows'), arch: fc.constantFrom('386', 'arm64') })
     fc.assert(
       fc.property(fc.constantFrom(...Object.values(PROGRAMS)), version, platform, (program, version, platform) => {
@@ -38,12 +38,12 @@ describe('release paths', () => {
     'releases.hashicorp.com/terraform/v1.5.0/x.zip',
     'github.com/opentofu/opentofu/releases/download/1.8.0/x.zip',
     'github.com/opentofu/opentofu/releases/download/v1.8.0/a/b',
-  ])('do not include %s', (path) => {
+  ])("%s is not accepted as a program's release path", (path) => {
     expect(parseReleasePath(path)).toBeUndefined()
   })
 })
 
-test('a page of versions counts links, whatever else it says', () => {
+test('versions are read only from the links of a release page, not from its text', () => {
   const page = (versions: string[], noise: string) =>
     `<a href="../">${noise}</a>${versions.map((each) => `<a href="/terraform/${each}/">x</a>`).join('')} Artifactory/7.77.3`
   fc.assert(
@@ -61,7 +61,7 @@ describe('version files', () => {
         `${program.name} ${attempt(() => formatVersionConstraint(parseProgramVersion(text)) || text)} in line ${line}`,
     )
 
-  test('may have comments, blank lines, CRLF and a v', () => {
+  test('a version file may have comments, blank lines, CRLF and a leading v', () => {
     const comment = fc.string().map((text) => ` #${text}`)
     fc.assert(
       fc.property(version, comment, fc.constantFrom('\n', '\r\n'), (version, comment, end) => {
@@ -93,7 +93,7 @@ describe('version files', () => {
     expect(read('mise.toml', text)).toEqual(['tofu undefined in line 2'])
   })
 
-  test('keep their names and their order', () => {
+  test('the list of version files and their priority do not change', () => {
     const stems = '.mise mise mise/config .mise/config .config/mise .config/mise/mise .config/mise/config'.split(' ')
     expect(listVersionFiles({ MISE_ENV: 'ci' }, () => ['a.toml', 'b.toml'])).toEqual([
       ...['.terraform-version', '.opentofu-version', '.terragrunt-version', '.tfswitchrc', '.tgswitchrc'],
@@ -107,7 +107,7 @@ describe('version files', () => {
     ['1.9', '~> 1.9.0'],
     ['1.x', '~> 1.0'],
     ['>= 1.5, < 1.6', '>= 1.5.0, < 1.6.0'],
-  ])('may hold "%s"', (text, range) => {
+  ])('a version file may contain "%s"', (text, range) => {
     const files = {
       '.tfswitchrc': text,
       '.tool-versions': `terraform ${text}`,
@@ -116,14 +116,14 @@ describe('version files', () => {
     for (const file of Object.entries(files)) expect(read(...file)).toEqual([`terraform ${range} in line 1`])
   })
 
-  test.each(['latest:^1.3', 'min-required', '^1.9'])('must not hold "%s"', (text) => {
+  test.each(['latest:^1.3', 'min-required', '^1.9'])('"%s" is rejected in .terraform-version', (text) => {
     expect(read('.terraform-version', text)).toEqual(['terraform undefined in line 1'])
   })
 })
 
-test('warm takes the name of a program for a new item, but not after a repository', () => {
-  const words = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@1.8', 'git::https://git.example/a/b', 'terragrunt']
-  expect(parseWarmWords(words)).toEqual({
+test('warm treats a program name as a new item, except after a repository, where it is a ref', () => {
+  const args = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@1.8', 'git::https://git.example/a/b', 'terragrunt']
+  expect(parseWarmWords(args)).toEqual({
     providers: [
       { source: 'hashicorp/aws' },
       { source: 'terraform', version: '1.9.8' },

@@ -30,18 +30,18 @@ describe('parseProviderAddress', () => {
     ['__proto', undefined],
     ['a'.repeat(128), 'a'.repeat(128)],
     ['日'.repeat(128), '日'.repeat(128)],
-  ])('takes types and namespaces as the clients do: %s', (text, expected) => {
+  ])('validates and normalizes the provider type or namespace %s as clients do', (text, expected) => {
     if (expected === undefined) return expect(thrownBy(() => parseType(text)).code).toBe('INVALID_ADDRESS')
     expect(parseType(text)).toBe(expected)
     expect(parseProviderAddress({ hostname: HOST, namespace: text, type: 'x' }).namespace).toBe(expected)
   })
 
-  it('gives every letter case one address', () => {
+  it('converts a provider address to lower case', () => {
     const address = parseProviderAddress({ hostname: 'Reg.Example.Test', namespace: 'Acme', type: 'Widget' })
     expect(formatProviderAddress(address)).toBe('reg.example.test/acme/widget')
   })
 
-  it('gives punycode and Unicode hosts one address', () => {
+  it('gives the same address for a punycode host and its Unicode form', () => {
     const parse = (hostname: string) => parseProviderAddress({ hostname, namespace: 'acme', type: 'widget' })
     expect(parse('bücher.example')).toEqual(parse('xn--bcher-kva.example'))
   })
@@ -65,7 +65,7 @@ describe('parseProviderAddress', () => {
     '~',
     '\u0301a',
     '-',
-  ])('calls a type outside the grammar an invalid address: %j', (text) => {
+  ])('rejects the provider type %j with INVALID_ADDRESS', (text) => {
     expect(thrownBy(() => parseType(text)).code).toBe('INVALID_ADDRESS')
   })
 
@@ -82,13 +82,13 @@ describe('parseProviderAddress', () => {
     'a'.repeat(129),
     '日'.repeat(129),
     'a'.repeat(5000),
-  ])('calls traversal, control bytes and overlong text hostile: %j', (text) => {
+  ])('rejects path traversal, control characters and overlong names with HOSTILE_INPUT: %j', (text) => {
     expect(thrownBy(() => parseType(text)).code).toBe('HOSTILE_INPUT')
     const namespaced = () => parseProviderAddress({ hostname: HOST, namespace: text, type: 'x' })
     expect(thrownBy(namespaced).code).toBe('HOSTILE_INPUT')
   })
 
-  it('calls a bad host hostile', () => {
+  it('rejects an IP address as the host with HOSTILE_INPUT', () => {
     const parse = () => parseProviderAddress({ hostname: '127.0.0.1', namespace: 'acme', type: 'widget' })
     expect(thrownBy(parse).code).toBe('HOSTILE_INPUT')
   })
@@ -106,13 +106,13 @@ describe('parseProviderAddress', () => {
 
 describe('parseProviderAddressText', () => {
   it.each(['', 'aws', 'hashicorp/aws', 'registry.terraform.io/hashicorp/aws/5.0.0', 'a/b/c/'])(
-    'demands host, namespace and type: %j',
+    'rejects %j, which is not HOST/NAMESPACE/TYPE',
     (text) => {
       expect(thrownBy(() => parseProviderAddressText(text)).code).toBe('INVALID_ADDRESS')
     },
   )
 
-  it('is the inverse of formatProviderAddress, and throws errors of ours only', () => {
+  it('is the inverse of formatProviderAddress, and throws only MirrorError', () => {
     const character = fc.oneof(
       fc.constantFrom(...'aZ09-_./'),
       fc.constantFrom('ü', 'u\u0308', 'İ', 'ẞ', 'Σ', '日', '\u0308', 'ŉ', '\u1fb3', '\u1f88'),
@@ -134,7 +134,7 @@ describe('parseProviderAddressText', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('rejects a provider address of a megabyte within 2 s of CPU time', () => {
     for (const text of [
       '/'.repeat(1e6),
       `a/${'b'.repeat(1e6)}/c`,

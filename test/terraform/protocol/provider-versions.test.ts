@@ -23,7 +23,7 @@ function spellings(versions: readonly string[]): string[] {
 }
 
 describe('parseProviderVersions', () => {
-  it('keeps what clients need, in ascending order', () => {
+  it('returns versions in ascending order, with protocols, platforms and warnings', () => {
     const list = parse({
       id: 'acme/widget',
       versions: [
@@ -42,14 +42,14 @@ describe('parseProviderVersions', () => {
     })
   })
 
-  it('leaves out a version with v and says so once, the others stay', () => {
+  it('skips and reports a provider version with a leading v, and keeps the others', () => {
     const list = parse({ versions: [{ version: '2.5.2' }, { version: 'v2.5.3-alpha1' }] })
     expect(list.versions.map((entry) => entry.version)).toEqual(['2.5.2'])
     expect(list.problems).toHaveLength(1)
     expect(list.problems[0]).toContain('v2.5.3-alpha1')
   })
 
-  it('never lets a bad entry hide a good one', () => {
+  it('keeps valid versions when other entries of the list are invalid', () => {
     const list = parse({
       versions: [null, 1, 'x', [], {}, { version: null }, { version: '1.0.0' }, { version: 'latest' }],
     })
@@ -57,7 +57,7 @@ describe('parseProviderVersions', () => {
     expect(list.problems).toHaveLength(7)
   })
 
-  it('takes the canonical one of two spellings, else the first, and reports the other', () => {
+  it('prefers the canonical spelling of a duplicate version, or else the first, and reports the other', () => {
     expect(spellings(['1.14', '1.14.0'])).toEqual(['1.14.0'])
     expect(spellings(['1.14.0', '1.14'])).toEqual(['1.14.0'])
     expect(spellings(['01.14', '1.14'])).toEqual(['01.14'])
@@ -67,11 +67,11 @@ describe('parseProviderVersions', () => {
     expect(parse({ versions: [{ version: '1.0.0' }, { version: '1.0.0' }] }).problems).toHaveLength(1)
   })
 
-  it('keeps versions apart that differ in build metadata only', () => {
+  it('keeps versions that differ only in build metadata', () => {
     expect(spellings(['0.2.1+2', '0.2.1', '0.2.1+1'])).toEqual(['0.2.1', '0.2.1+1', '0.2.1+2'])
   })
 
-  it('drops platforms, protocols and warnings that are none', () => {
+  it('drops invalid platforms, protocols and warnings', () => {
     const platforms = [
       { os: 'linux', arch: 'amd64' },
       { os: 'Linux', arch: 'amd64' },
@@ -103,7 +103,7 @@ describe('parseProviderVersions', () => {
   })
 
   it.each([undefined, null, '', '<html>', 1, [], {}, { versions: {} }, { versions: '1.0.0' }, { Versions: [] }])(
-    'calls a body that is no such document invalid, never an empty list: %j',
+    'rejects the body %j instead of treating it as an empty version list',
     (body) => {
       const error = thrownBy(() => parse(body))
       expect(error.code).toBe('UPSTREAM_INVALID')
@@ -115,7 +115,7 @@ describe('parseProviderVersions', () => {
     },
   )
 
-  it('throws errors of ours only, for any JSON, and each version once in order', () => {
+  it('returns unique, sorted versions or throws UPSTREAM_INVALID, for any JSON', () => {
     const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9v.+-]{1,7}$/))
     const entry = fc.oneof(
       fc.jsonValue(),
@@ -134,7 +134,7 @@ describe('parseProviderVersions', () => {
     )
   })
 
-  it('reads back what it would print: every version once, as the origin spells it', () => {
+  it('gives the same version list when its result is serialized and parsed again', () => {
     const identifier = fc.stringMatching(/^[a-z0-9]{1,3}$/)
     const spelling = fc
       .tuple(fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }), fc.option(identifier), fc.option(identifier))
@@ -156,7 +156,7 @@ describe('parseProviderVersions', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('parses a list of 45,000 versions within 2 s of CPU time', () => {
     const many = { versions: Array.from({ length: 45_000 }, (_, n) => ({ version: `${n % 7}.${n}` })) }
     expect(cpuMs(() => parse(many))).toBeLessThan(2000)
     expect(cpuMs(() => parse({ versions: Array.from({ length: 45_000 }, () => ({ version: '1.0' })) }))).toBeLessThan(
@@ -178,7 +178,7 @@ describeVectors('real lists of versions', () => {
     ['opentofu-registry/v1-derived/v1/providers/marcofranssen/curl/versions', 15, '', '0.7.0'],
     ['opentofu-registry/v1-derived/v1/providers/ojford/wireguard/versions', 13, '', '0.3.1'],
     ['opentofu-registry/v1-derived/v1/providers/opentofu/dyn/versions', 4, '', '1.2.0'],
-  ])('are read whole: %s', (path, count, first, last) => {
+  ])('the real version list %s is parsed completely', (path, count, first, last) => {
     const body = readJsonVector(path)
     const list = parse(body)
     expect(list.versions).toHaveLength(count)
@@ -190,7 +190,7 @@ describeVectors('real lists of versions', () => {
     expect(list.versions.every((entry) => entry.protocols.length > 0 && entry.platforms.length > 0)).toBe(true)
   })
 
-  it('keep protocols "4" and "4.0", a null for warnings, the warnings of opentofu/dyn and the build metadata of wireguard', () => {
+  it('real version lists keep their unusual protocols, warnings and build metadata', () => {
     const aws = parse(readJsonVector('responses/registry.terraform.io/aws_versions_2023.json.gz'))
     expect(new Set(aws.versions.flatMap((entry) => entry.protocols))).toEqual(new Set(['4', '4.0', '5.0', '4.0,5.0']))
     expect(aws.warnings).toEqual([])
@@ -202,7 +202,7 @@ describeVectors('real lists of versions', () => {
     )
   })
 
-  it('as recorded in 2021 are read whole', () => {
+  it('a version list recorded in 2021 is parsed completely', () => {
     const tape: unknown = parseYaml(readVector('responses/registry.terraform.io/vcr/fetches_provider_versions.yml'))
     const bodies = readRecordedBodies(tape, '/versions')
     expect(bodies).toHaveLength(1)
@@ -213,7 +213,7 @@ describeVectors('real lists of versions', () => {
     }
   })
 
-  it('with odd versions are read like the client reads them', () => {
+  it('real lists with unusual version numbers are parsed as clients parse them', () => {
     const read = (path: string) => parse(readJsonVector(path))
     expect(
       read('opentofu-registry/providers/o/outfoxx/jks-trust-store.json').versions.map((entry) => entry.version),
@@ -231,7 +231,7 @@ function readRecordedBodies(tape: unknown, ending: string): unknown[] {
   return tape.http_interactions.flatMap((exchange) => {
     if (!isJsonObject(exchange) || !isJsonObject(exchange.request) || !isJsonObject(exchange.response)) return []
     const { body } = exchange.response
-    const wanted = String(exchange.request.uri).endsWith(ending) && isJsonObject(body)
-    return wanted ? [JSON.parse(String(body.string))] : []
+    const matches = String(exchange.request.uri).endsWith(ending) && isJsonObject(body)
+    return matches ? [JSON.parse(String(body.string))] : []
   })
 }

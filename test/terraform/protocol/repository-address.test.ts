@@ -16,7 +16,7 @@ describe('parseRepositoryAddress', () => {
     ['dev.azure.com', 'org/My Project/_git/net', 'git::https://dev.azure.com/org/My%20Project/_git/net'],
     ['dev.azure.com', 'v3/org/%c3%9cb%75ng/net', 'git::https://dev.azure.com/org/%C3%9Cbung/_git/net'],
     ['gerrit.acme.example', 'net', 'git::https://gerrit.acme.example/net'],
-  ])('gives %s %s one name', (host, path, name) => {
+  ])('normalizes the repository address %s %s', (host, path, name) => {
     expect(formatRepositoryAddress(parseRepositoryAddress(host, path))).toBe(name)
   })
 
@@ -38,18 +38,18 @@ describe('parseRepositoryAddress', () => {
     'a/b%',
     'a/b%2egit',
     'a/\0',
-  ])('refuses %j', (path) => {
+  ])('rejects the repository path %j', (path) => {
     expect(thrownBy(() => parseRepositoryAddress('github.com', path)).code).toBe('INVALID_ADDRESS')
   })
 
   it.each(['a/secret%20', 'a%20/secret', 'a/secret.GIT'])(
-    'refuses %s, which a host may take for an excluded name',
+    'rejects the path %s, which a git host may resolve to an excluded repository',
     (path) => {
       expect(thrownBy(() => parseRepositoryAddress('git.acme.example', path)).code).toBe('INVALID_ADDRESS')
     },
   )
 
-  it('takes linear time', () => {
+  it('handles a repository path of a megabyte quickly', () => {
     for (const path of ['a/'.repeat(500_000), 'a'.repeat(1_000_000), '.git'.repeat(250_000)])
       expect(cpuMs(() => outcome(() => parseRepositoryAddress('github.com', path)))).toBeLessThan(500)
   })
@@ -65,20 +65,23 @@ it.each([
   ['https://h.test/x.zip', undefined],
   ['s3::https://s3.amazonaws.com/x.zip', undefined],
   ['hashicorp/consul/aws', undefined],
-])('the repository of %s is %s', (source, expected) => {
+])('the repository of the module source %s is %s', (source, expected) => {
   const address = findRepositoryCall(source)?.address
   expect(address && `${address.host}/${address.path}`).toBe(expected)
 })
 
-it.each(['?sshkey=a2V5&ref=v1', '?ref=v1&sshkey=a2V5'])('a call with %s keeps its ref and drops the key', (query) => {
-  const address = { host: 'github.com', path: 'acme/net' }
-  expect(findRepositoryCall(`git@github.com:Acme/net.git//a/b${query}`)).toEqual({
-    address,
-    ref: 'v1',
-    subfolder: 'a/b',
-  })
-})
+it.each(['?sshkey=a2V5&ref=v1', '?ref=v1&sshkey=a2V5'])(
+  'a git source with %s keeps its ref and drops the ssh key',
+  (query) => {
+    const address = { host: 'github.com', path: 'acme/net' }
+    expect(findRepositoryCall(`git@github.com:Acme/net.git//a/b${query}`)).toEqual({
+      address,
+      ref: 'v1',
+      subfolder: 'a/b',
+    })
+  },
+)
 
-it('a host cannot name a folder outside of the cache', () => {
+it('the git host ".." is rejected, so that it cannot escape the cache directory', () => {
   expect(findRepositoryCall('git::ssh://git@../acme/net.git')).toBeUndefined()
 })

@@ -17,11 +17,11 @@ it.each([
   ['acme/Cloud%20Platform/**', 'acme/cloud platform/_git/net', true],
   ['acme/übung/**', 'acme/%C3%9Cbung/_git/net', true],
   ['acme/a.b', 'acme/axb', false],
-])('%s and %s: %s', (pattern, path, expected) => {
+])('matching the pattern %s against the repository %s gives %s', (pattern, path, expected) => {
   expect(matchesRepository([pattern], parseRepositoryAddress('git.acme.example', path))).toBe(expected)
 })
 
-it('ignores the case, unless the host is case-sensitive', () => {
+it('repository patterns ignore case, unless the host is case-sensitive', () => {
   const address = parseRepositoryAddress('git.acme.example', 'acme/net')
   expect(matchesRepository(['Acme/Net'], address)).toBe(true)
   expect(matchesRepository(['Acme/Net'], address, { caseSensitive: true })).toBe(false)

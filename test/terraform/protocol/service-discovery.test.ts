@@ -34,11 +34,11 @@ describe('parseDiscoveryDocument', () => {
     ['https://third.example.test:8443/x', 'https://third.example.test:8443/x/'],
     ['http://third.example.test/x/', 'http://third.example.test/x/'],
     ['/v1/?a=b#c', 'https://reg.example.test/v1/'],
-  ])('makes a base URL that ends in a slash of %s', (value, expected) => {
+  ])('resolves the service URL %s to a base URL that ends in a slash', (value, expected) => {
     expect(providers(value)).toBe(expected)
   })
 
-  it('resolves against the final URL, on another host after a redirect', () => {
+  it('resolves relative service URLs against the final URL after a redirect', () => {
     const final = new URL('https://other.example.test/registry/terraform.json')
     const body = Buffer.from('{"providers.v1":"../api/tf/","modules.v1":"m"}')
     const document = parseDiscoveryDocument(body, { hostname, url: final, mediaType: 'application/json' })
@@ -46,11 +46,14 @@ describe('parseDiscoveryDocument', () => {
     expect(findService(document, 'modules.v1')?.href).toBe('https://other.example.test/registry/m/')
   })
 
-  it.each([undefined, null, 1, true, {}, [], '', ' '])('takes %j for a service that is not offered', (value) => {
-    expect(providers(value)).toBeUndefined()
-  })
+  it.each([undefined, null, 1, true, {}, [], '', ' '])(
+    'treats the value %j as a service that is not offered',
+    (value) => {
+      expect(providers(value)).toBeUndefined()
+    },
+  )
 
-  it('does not take another version of the service for it', () => {
+  it('does not use providers.v2 in place of providers.v1', () => {
     expect(findService(parseText('{"providers.v2":"/v2/","modules.v1":"/m/"}'), 'providers.v1')).toBeUndefined()
   })
 
@@ -62,7 +65,7 @@ describe('parseDiscoveryDocument', () => {
     'file:///x',
     'https://[',
     'https://',
-  ])('refuses %s, which is not the same as not offered, and remembers no credentials', (value) => {
+  ])('rejects the service URL %s as invalid, and stores none of its credentials', (value) => {
     const document = parseText(JSON.stringify({ 'providers.v1': value, 'modules.v1': '/m/' }))
     const error = thrownBy(() => findService(document, 'providers.v1'))
     expect(error.code).toBe('UPSTREAM_INVALID')
@@ -71,7 +74,7 @@ describe('parseDiscoveryDocument', () => {
   })
 
   it.each(['text/html', 'text/plain', '', 'application/json; charset=utf-8', 'application/vnd.api+json'])(
-    'says that the host answered but is no registry, for media type %j',
+    'reports that the host is not a registry if the media type is %j',
     (mediaType) => {
       const error = thrownBy(() => parseText('{"providers.v1":"/v1/"}', mediaType))
       expect(error.code).toBe('UPSTREAM_INVALID')
@@ -83,13 +86,13 @@ describe('parseDiscoveryDocument', () => {
   )
 
   it.each(['', '<html></html>', 'null', '[]', '"x"', '1', '{', '{} x', '{}{}', '\ufeff{}', "{'a':1}", '{"a":1,}'])(
-    'demands one JSON object and nothing else: %j',
+    'rejects a discovery document that is not exactly one JSON object: %j',
     (text) => {
       expect(thrownBy(() => parseText(text)).code).toBe('UPSTREAM_INVALID')
     },
   )
 
-  it('ignores services that it does not know, whatever they are', () => {
+  it('ignores unknown services, whatever their values', () => {
     const document = parseText(
       '{"login.v1":{"client":"x"},"__proto__":{"providers.v1":"/evil/"},"x":[1],"providers.v1":"/v1/"}',
     )
@@ -97,15 +100,15 @@ describe('parseDiscoveryDocument', () => {
     expect(findService(parseText('{"__proto__":{"providers.v1":"/evil/"}}'), 'providers.v1')).toBeUndefined()
   })
 
-  it('survives being remembered as JSON', () => {
+  it('returns a discovery document that survives being cached as JSON', () => {
     const document = parseText('{"providers.v1":"/v1/","modules.v1":"ftp://x/","state.v2":"/s"}')
-    const remembered = DiscoveryDocument.parse(JSON.parse(JSON.stringify(document)))
-    expect(remembered).toEqual(document)
-    expect(findService(remembered, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
-    expect(thrownBy(() => findService(remembered, 'modules.v1')).code).toBe('UPSTREAM_INVALID')
+    const cached = DiscoveryDocument.parse(JSON.parse(JSON.stringify(document)))
+    expect(cached).toEqual(document)
+    expect(findService(cached, 'providers.v1')?.href).toBe('https://reg.example.test/v1/')
+    expect(thrownBy(() => findService(cached, 'modules.v1')).code).toBe('UPSTREAM_INVALID')
   })
 
-  it('reads what it has read once more, and finds the same services', () => {
+  it('finds the same service URLs when it parses its own result', () => {
     const reference = fc.oneof(fc.webUrl(), fc.webPath(), fc.constantFrom('../x', 'y/', 'ftp://x/', '', '//h.test'))
     const name = fc.constantFrom('providers.v1', 'modules.v1', 'login.v1')
     fc.assert(
@@ -116,7 +119,7 @@ describe('parseDiscoveryDocument', () => {
     )
   })
 
-  it('reads a configured service by the same rules', () => {
+  it('resolves a configured service URL like a discovered one', () => {
     const configured = {
       url: 'https://reg.example.test/.well-known/terraform.json',
       services: { 'providers.v1': '/p' },
@@ -124,7 +127,7 @@ describe('parseDiscoveryDocument', () => {
     expect(findService(configured, 'providers.v1')?.href).toBe('https://reg.example.test/p/')
   })
 
-  it('throws errors of ours only, for any bytes and any value', () => {
+  it('gives a clean service URL or throws UPSTREAM_INVALID, for any input', () => {
     const value = fc.oneof(
       fc.jsonValue(),
       fc.webUrl({ withQueryParameters: true, withFragments: true }),
@@ -149,7 +152,7 @@ describe('parseDiscoveryDocument', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('parses a discovery document of a megabyte within 2 s of CPU time', () => {
     const texts = ['['.repeat(1e6), `{"providers.v1":"${'../'.repeat(3e5)}"}`, `{"providers.v1":"${' '.repeat(1e6)}x"}`]
     for (const text of texts) {
       expect(cpuMs(() => outcome(() => findService(parseText(text), 'providers.v1')))).toBeLessThan(2000)
@@ -158,7 +161,7 @@ describe('parseDiscoveryDocument', () => {
 })
 
 describeVectors('real discovery documents', () => {
-  it('give their services', () => {
+  it('the discovery documents of real registries give the expected service URLs', () => {
     const entries = readJsonVector('responses/discovery.json')
     if (!Array.isArray(entries)) throw new Error('not a list')
     const found = entries.filter(isJsonObject).flatMap(({ host, body }) => {
@@ -185,8 +188,11 @@ describeVectors('real discovery documents', () => {
     ])
   })
 
-  it.each(['azizsoule', 'experiment-4', 'testuser2697'])('of static registries are read: %s', (name) => {
-    const document = parseText(readVector(`static-registries/${name}/dot-well-known/terraform.json`))
-    expect(findService(document, 'providers.v1')?.pathname).toMatch(/\/providers\/$/)
-  })
+  it.each(['azizsoule', 'experiment-4', 'testuser2697'])(
+    'the discovery document of the static registry %s is parsed',
+    (name) => {
+      const document = parseText(readVector(`static-registries/${name}/dot-well-known/terraform.json`))
+      expect(findService(document, 'providers.v1')?.pathname).toMatch(/\/providers\/$/)
+    },
+  )
 })

@@ -21,7 +21,7 @@ const { value } = fc.letrec<{ value: string }>((tie) => ({
   ),
 }))
 
-test('no other value hides a pin, passes for one, or is sent to the mirror with it', () => {
+test('other values in mise.toml do not affect the pinned version, and are not sent to the mirror', () => {
   fc.assert(
     fc.property(value, value, (before, after) => {
       const start = `[env]\nterraform = ${before}\n[tools]\nnode = ${after}\n`
@@ -34,7 +34,7 @@ test('no other value hides a pin, passes for one, or is sent to the mirror with 
   )
 })
 
-test('text that is not TOML causes no error, and every value names a line that exists', () => {
+test('invalid TOML causes no error, and every reported line number exists', () => {
   fc.assert(
     fc.property(soup, (content) => {
       for (const { line } of readTomlValues(content)) expect(line).toBeLessThanOrEqual(content.split('\n').length)

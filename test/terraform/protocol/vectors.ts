@@ -3,15 +3,18 @@ import { gunzipSync } from 'node:zlib'
 import { describe, it } from 'vitest'
 import { hasSharedData, sharedData } from '../../shared-data.ts'
 
-/** The folder of the vectors, with the slash at its end. */
+/** Ends with a slash. */
 export const VECTORS_ROOT = sharedData('vectors/')
-const isThere = hasSharedData('vectors')
+const hasVectors = hasSharedData('vectors')
 
-/** A suite over real public data; skipped, loudly, where the data is not there. */
+/** A suite that uses real public data. It is visibly skipped if the data is missing. */
 export function describeVectors(name: string, suite: () => void): void {
-  if (isThere) describe(name, suite)
-  // Vitest runs the body of a skipped suite too, and this one reads its data there.
-  else describe.skip(name, () => it.skip('needs ../shared/vectors', () => undefined))
+  if (hasVectors) describe(name, suite)
+  // Vitest also runs the body of a skipped suite, and `suite` would read the data.
+  else
+    describe.skip(name, () =>
+      it.skip('is skipped because the test data in ../shared/vectors is missing', () => undefined),
+    )
 }
 
 /** One vector as text; `.gz` is unpacked. */
@@ -20,7 +23,6 @@ export function readVector(path: string): string {
   return (path.endsWith('.gz') ? gunzipSync(bytes) : bytes).toString('utf8')
 }
 
-/** One vector as JSON. */
 export function readJsonVector(path: string): unknown {
   return JSON.parse(readVector(path))
 }

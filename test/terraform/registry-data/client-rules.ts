@@ -1,8 +1,8 @@
 import type { ProviderData, Target } from './data-set.ts'
 
-/*
- * What a real client could use of a registry's data. Written from what clients were seen to do; nothing of
- * `src/terraform/protocol` is used, because this is what it is compared with.
+/**
+ * A reference model of the registry data that a real client can use, based on observed client behavior. It uses nothing
+ * from `src/terraform/protocol`, which it is meant to check.
  */
 
 /** A version that a client could choose. */
@@ -30,18 +30,14 @@ export interface LeftOutPlatform {
     | 'no file name or no digest that clients could compare'
 }
 
-/** What there is of one provider. */
 export interface UsableProvider {
-  /** By canonical version, which is what clients ask for. */
+  /** By canonical version, which is the form that clients request. */
   readonly versions: ReadonlyMap<string, UsableVersion>
   readonly leftOutVersions: readonly LeftOutVersion[]
   readonly leftOutPlatforms: readonly LeftOutPlatform[]
 }
 
-/**
- * The usable versions of a provider. A version has one download document for each platform: of two entries for one
- * version, the later one's.
- */
+/** A version has one download response for each platform. If a version is listed twice, the later entry wins. */
 export function usableProvider({ versions: entries }: ProviderData): UsableProvider {
   const versions = new Map<string, UsableVersion & { targets: Map<string, Target> }>()
   const leftOutVersions: LeftOutVersion[] = []
@@ -70,12 +66,12 @@ function add(target: Target, targets: Map<string, Target> | undefined): LeftOutP
   return replaces ? 'a later entry for the same version and platform has replaced it' : undefined
 }
 
-/** True if a client that is offered these protocols would take the version; none stated is no objection. */
+/** Clients also accept a version that lists no protocols. */
 export function speaksKnownProtocol(protocols: readonly string[]): boolean {
   return protocols.length === 0 || protocols.some((protocol) => ['5', '6'].includes(protocol.split('.')[0] ?? ''))
 }
 
-/** The canonical form that clients print: three numbers without leading zeros; undefined if clients read no version. */
+/** The form that clients print: three numbers without leading zeros. Undefined if clients reject the version. */
 export function canonicalVersion(text: string): string | undefined {
   const [beforePlus = '', ...builds] = text.split('+')
   const dash = beforePlus.indexOf('-')
@@ -93,7 +89,7 @@ export function canonicalVersion(text: string): string | undefined {
   ].join('')
 }
 
-/** True if the platform and the digest are such as clients compare them. */
+/** True if the platform, file name and digest are valid. */
 function isUsable({ os, arch, filename, shasum }: Target): boolean {
   return os !== '' && arch !== '' && filename !== '' && shasum.length === 64 && isHex(shasum)
 }

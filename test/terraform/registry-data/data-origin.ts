@@ -4,45 +4,44 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import type { Duplex } from 'node:stream'
 
-/** What a host answers. The media type is `application/json` unless a header says otherwise. */
+/** The media type is `application/json` unless a header says otherwise. */
 export interface Reply {
   readonly status?: number
   readonly headers?: Readonly<Record<string, string>>
   readonly body: string | Uint8Array
 }
 
-/**
- * The answer to a URL such as `https://registry.opentofu.org/v1/providers/…`, as the client spelled it; undefined is
- * a 404.
- */
+/** Returns the response for a full URL, exactly as the client sent it. Undefined means 404. */
 export type Site = (url: string) => Reply | undefined | Promise<Reply | undefined>
 
-/** A running origin. */
 export interface DataOrigin extends AsyncDisposable {
-  /** `127.0.0.1:PORT`: every host of the site by HTTPS, told apart by the Host header. */
+  /** `127.0.0.1:PORT`, which serves every host of the site over HTTPS, by the Host header. */
   readonly address: string
-  /** URL of a proxy that leads every CONNECT to the same hosts: for those that only documents name. */
+  /** The URL of a proxy that sends every CONNECT to the same server, for hosts that appear only in metadata. */
   readonly proxy: string
-  /** How often each URL was asked for. */
-  readonly asked: ReadonlyMap<string, number>
+  /** The number of requests for each URL. */
+  readonly requestCounts: ReadonlyMap<string, number>
 }
 
 /**
- * Starts a real HTTPS server on loopback that serves documents of many hosts, and nothing but documents. It is lean
- * where `test/fixtures/origin` is faithful: tens of thousands of answers go through it.
+ * Starts an HTTPS server on loopback that serves the metadata of many hosts. It is simpler and faster than
+ * `test/fixtures/origin`, because it handles tens of thousands of requests.
  */
 export async function startDataOrigin(
   site: Site,
   certificate: { readonly cert: string; readonly key: string },
 ): Promise<DataOrigin> {
-  const asked = new Map<string, number>()
+  const requestCounts = new Map<string, number>()
   const sockets = new Set<Duplex>()
   const track = (socket: Duplex): void => {
     sockets.add(socket)
     socket.on('error', () => socket.destroy())
     socket.once('close', () => sockets.delete(socket))
   }
-  const server = createServer(certificate, (request, response) => void answer(request, response, { site, asked }))
+  const server = createServer(
+    certificate,
+    (request, response) => void respond(request, response, { site, requestCounts }),
+  )
   server.keepAliveTimeout = 60_000
   server.on('secureConnection', track)
   const tunnel = createHttpServer()
@@ -56,7 +55,7 @@ export async function startDataOrigin(
   return {
     address: `127.0.0.1:${port}`,
     proxy: `http://127.0.0.1:${proxyPort}`,
-    asked,
+    requestCounts,
     async [Symbol.asyncDispose]() {
       const closed = [server, tunnel].map((each) => once(each.close(), 'close'))
       for (const socket of sockets) socket.destroy()
@@ -65,14 +64,14 @@ export async function startDataOrigin(
   }
 }
 
-async function answer(
+async function respond(
   request: IncomingMessage,
   response: ServerResponse,
-  { site, asked }: { site: Site; asked: Map<string, number> },
+  { site, requestCounts }: { site: Site; requestCounts: Map<string, number> },
 ): Promise<void> {
   request.resume()
   const url = `https://${request.headers.host}${request.url}`
-  asked.set(url, (asked.get(url) ?? 0) + 1)
+  requestCounts.set(url, (requestCounts.get(url) ?? 0) + 1)
   const { status, headers, body } = (await site(url)) ?? { status: 404, body: '{"errors":["Not Found"]}' }
   response.writeHead(status ?? 200, {
     'content-type': 'application/json',

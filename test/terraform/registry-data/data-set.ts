@@ -4,9 +4,9 @@ import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 import { sharedData } from '../../shared-data.ts'
 
-/*
- * The slice of the data set of registry.opentofu.org in `vectors/opentofu-registry`, as its files have it. Free of
- * vitest, because a worker reads it too.
+/**
+ * The sample of registry.opentofu.org's data set in `vectors/opentofu-registry`. This file must not import vitest,
+ * because a worker uses it too.
  */
 
 const root = sharedData('vectors/opentofu-registry/')
@@ -30,16 +30,15 @@ export interface VersionEntry {
   readonly targets: readonly Target[]
 }
 
-/** A provider file. */
 export interface ProviderData {
   readonly versions: readonly VersionEntry[]
   readonly warnings?: readonly string[]
 }
 
-/** A line of the manifest, with what it stands for. */
+/** A line of the manifest, with the contents of its file. */
 export interface Provider {
   readonly group: string
-  /** `NAMESPACE/TYPE`; undefined if the file lies where the generator of the registry does not look. */
+  /** `NAMESPACE/TYPE`. Undefined if the registry's generator would not find the file. */
   readonly name: string | undefined
   readonly file: string
   readonly data: ProviderData
@@ -50,10 +49,10 @@ interface ManifestLine {
   readonly file: string
 }
 
-/** Where the generator finds a provider's address: a letter, the namespace and the type, and no folder more. */
+/** The path at which the generator finds a provider: exactly a letter, the namespace and the type. */
 const PROVIDER_PATH = /^providers\/\w\/([^/]+)\/([^/]+?)\.json(?:\.gz)?$/i
 
-/** Every provider of the slice, the odd groups first. */
+/** Every provider of the sample, with the popular ones last. */
 export function readProviders(): Provider[] {
   const lines = readManifest()
   const odd = lines.filter(({ group }) => group !== 'popular')
@@ -82,45 +81,45 @@ function findName(file: string): string | undefined {
   return namespace === undefined ? undefined : `${namespace}/${type}`
 }
 
-/** One provider file of the slice, e.g. one outside its manifest: `providers-2026-format/hashicorp-waypoint.json`. */
+/** Also reads files outside the manifest, such as `providers-2026-format/hashicorp-waypoint.json`. */
 export function readProviderData(file: string): ProviderData {
   return JSON.parse(readText(file))
 }
 
 /**
- * The armored keys of a provider as the files have them: first those of the namespace, then those of the provider
- * alone, each by file name. What is under `hashicorp` was built and signed by `opentofu`.
+ * The armored keys of the namespace, then those of the provider, each sorted by file name. Providers under `hashicorp`
+ * were built and signed by `opentofu`.
  */
 export function readKeys(name: string): string[] {
   const [written = '', type = ''] = name.split('/')
   const namespace = written === 'hashicorp' ? 'opentofu' : written
-  const folder = `keys/${namespace[0]}/${namespace}/`
-  return [folder, `${folder}${type}/`].flatMap((place) =>
-    filesIn(place)
+  const directory = `keys/${namespace[0]}/${namespace}/`
+  return [directory, `${directory}${type}/`].flatMap((keyDirectory) =>
+    filesIn(keyDirectory)
       .filter((file) => file.endsWith('.asc'))
       .sort()
-      .map((file) => readText(`${place}${file}`)),
+      .map((file) => readText(`${keyDirectory}${file}`)),
   )
 }
 
-/** A file of the slice as text; `.gz` is unpacked. */
+/** Returns text, and decompresses a `.gz` file. */
 export function readText(path: string): string {
   const bytes = readFileSync(new URL(path, root))
   return (path.endsWith('.gz') ? gunzipSync(bytes) : bytes).toString('utf8')
 }
 
-/** All files below a folder of the slice, as paths from the root of the slice; none if the slice is not there. */
-export function filesBelow(folder: string): string[] {
+/** All files below a directory, as paths from the root of the sample. Empty if the sample is missing. */
+export function filesBelow(directory: string): string[] {
   if (!existsSync(root)) return []
-  return readdirSync(new URL(folder, root), { withFileTypes: true, recursive: true })
+  return readdirSync(new URL(directory, root), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
     .map((entry) => relative(fileURLToPath(root), join(entry.parentPath, entry.name)))
     .sort()
 }
 
-function filesIn(folder: string): string[] {
+function filesIn(directory: string): string[] {
   try {
-    return readdirSync(new URL(folder, root))
+    return readdirSync(new URL(directory, root))
   } catch {
     return []
   }

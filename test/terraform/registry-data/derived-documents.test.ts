@@ -16,7 +16,7 @@ const error = new MirrorError('UPSTREAM_TIMEOUT', 'not fetched yet', { host: 're
 const platformOf = ({ os, arch }: Target) => parsePlatform(`${os}_${arch}`)
 const documentOf = (entry: VersionEntry, target: Target) => JSON.parse(downloadDocument(entry, target, []))
 
-/** The documents of the other targets, as the mirror derives them from that of `sample`. */
+/** The download metadata of the other platforms, as the mirror derives it from that of `sample`. */
 async function derive(entry: VersionEntry, sample: Target, others: readonly Target[]) {
   const source = { documentUrl: 'https://registry.opentofu.org/download', platform: platformOf(sample) }
   const platforms: PlatformClaim[] = [
@@ -29,8 +29,8 @@ async function derive(entry: VersionEntry, sample: Target, others: readonly Targ
   return packages.slice(1).map(({ published }) => published.document)
 }
 
-describeVectors('download documents that the mirror derives', () => {
-  test('are exactly those of the public registry, or are not derived at all', async () => {
+describeVectors('derived download metadata', () => {
+  test('download metadata derived from another platform equals that of the public registry', async () => {
     const waypoint = readProviderData('providers-2026-format/hashicorp-waypoint.json')
     const tally = new Tally()
     for (const entry of [waypoint, ...readProviders().map(({ data }) => data)].flatMap(({ versions }) => versions)) {

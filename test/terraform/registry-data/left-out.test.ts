@@ -15,30 +15,33 @@ function siteOf(names: readonly string[]): Promise<Site> {
   )
 }
 
-describeVectors('what is left out of real registry data is left out for a stated reason', () => {
+describeVectors('unusable versions in real registry data', () => {
   test.each([
     { signatures: 'required', keyless: 502, code: 'SIGNATURE_REQUIRED' },
     { signatures: 'whenListed', keyless: 200, code: undefined },
-  ])('providers without keys where signatures are $signatures', async ({ signatures, keyless, code }) => {
-    const names = ['marcofranssen/curl', 'ojford/wireguard']
-    const origins = { [HOST]: { verification: { signatures } } }
-    await using registry = await startMirrorOver(await siteOf(names), { hosts: [HOST], origins })
-    await forEachOf(readProvider('marcofranssen/curl').versions, 4, async ({ version }) => {
-      const { status, json } = await registry.ask(`${HOST}/marcofranssen/curl/${version}.json`)
-      expect([status, json.code], version).toEqual([keyless, code])
-    })
-    await forEachOf(readProvider('ojford/wireguard').versions, 4, async ({ version, targets }) => {
-      const { status, json } = await registry.ask(`${HOST}/ojford/wireguard/${version}.json`)
-      expect([status, Object.keys(json.archives).length], version).toEqual([200, targets.length])
-    })
-  })
+  ])(
+    'a provider without signing keys is served or rejected according to signatures: $signatures',
+    async ({ signatures, keyless, code }) => {
+      const names = ['marcofranssen/curl', 'ojford/wireguard']
+      const origins = { [HOST]: { verification: { signatures } } }
+      await using registry = await startMirrorOver(await siteOf(names), { hosts: [HOST], origins })
+      await forEachOf(readProvider('marcofranssen/curl').versions, 4, async ({ version }) => {
+        const { status, json } = await registry.fetchJson(`${HOST}/marcofranssen/curl/${version}.json`)
+        expect([status, json.code], version).toEqual([keyless, code])
+      })
+      await forEachOf(readProvider('ojford/wireguard').versions, 4, async ({ version, targets }) => {
+        const { status, json } = await registry.fetchJson(`${HOST}/ojford/wireguard/${version}.json`)
+        expect([status, Object.keys(json.archives).length], version).toEqual([200, targets.length])
+      })
+    },
+  )
 
-  test('two entries for one version: as long as one is served whole, it is the one', async () => {
+  test('a version that is listed twice is served if all its platforms come from one entry', async () => {
     await using registry = await startMirrorOver(await siteOf(['chanzuckerberg/okta']), {
       hosts: [HOST],
       origins: { [HOST]: { verification: { signatures: 'whenListed' } } },
     })
-    const { json } = await registry.ask(`${HOST}/chanzuckerberg/okta/3.7.4.json`)
+    const { json } = await registry.fetchJson(`${HOST}/chanzuckerberg/okta/3.7.4.json`)
     const [, later] = readProvider('chanzuckerberg/okta').versions.filter(({ version }) => version === '3.7.4')
     const expected = later?.targets.map(({ os, arch, shasum }) => [`${os}_${arch}`, [`zh:${shasum}`]]) ?? []
     expect(expected).toHaveLength(14)
@@ -46,7 +49,7 @@ describeVectors('what is left out of real registry data is left out for a stated
     expect(Object.fromEntries(hashes)).toEqual(Object.fromEntries(expected))
   })
 
-  test('two entries for one version, served mixed: the digests contradict each other, and none is believed', async () => {
+  test('a version that is listed twice is rejected if its platforms mix contradicting checksums', async () => {
     const { versions } = readProvider('chanzuckerberg/okta')
     const reversed = { versions: [...versions].reverse() }
     const site = await createRegistrySite(HOST, [{ name: 'chanzuckerberg/okta', data: reversed }])
@@ -54,12 +57,12 @@ describeVectors('what is left out of real registry data is left out for a stated
       hosts: [HOST],
       origins: { [HOST]: { verification: { signatures: 'whenListed' } } },
     })
-    const { status, json } = await registry.ask(`${HOST}/chanzuckerberg/okta/3.7.4.json`)
+    const { status, json } = await registry.fetchJson(`${HOST}/chanzuckerberg/okta/3.7.4.json`)
     expect([status, json.code]).toEqual([502, 'CHECKSUMS_INVALID'])
     expect(json.error).toMatch(/gives terraform-provider-okta_3\.7\.4_\w+\.zip two digests/)
   })
 
-  test('versions that are no versions, in a list of real ones: they alone are left out, and the log names them', async () => {
+  test('only the invalid versions of a real list are omitted, and the log names them', async () => {
     const real = readProvider('vmware/vmc')
     const [first] = real.versions
     if (first === undefined) throw new Error('an empty provider')
@@ -68,7 +71,7 @@ describeVectors('what is left out of real registry data is left out for a stated
     await using registry = await startMirrorOver(await createRegistrySite(HOST, [{ name: 'vmware/vmc', data }]), {
       hosts: [HOST],
     })
-    const { json } = await registry.ask(`${HOST}/vmware/vmc/index.json`)
+    const { json } = await registry.fetchJson(`${HOST}/vmware/vmc/index.json`)
     expect(Object.keys(json.versions)).toHaveLength(real.versions.length)
     const [line] = registry.mirror.logLines.filter(({ problems }) => problems !== undefined)
     expect(line?.problems).toEqual([

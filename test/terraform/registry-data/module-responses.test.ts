@@ -8,17 +8,17 @@ import type { Reply } from './data-origin.ts'
 import { createRecordedSite } from './recorded-site.ts'
 import { startMirrorOver } from './registry-mirror.ts'
 
-const FOLDER = 'responses/'
+const DIRECTORY = 'responses/'
 const TERRAFORM = 'registry.terraform.io'
 const OPENTOFU = 'registry.opentofu.org'
 const OTHERS = ['gitlab.example.com', 'other.example', 'api.github.com']
 
-/*
- * Every recorded answer about modules of `vectors/responses`, and what comes of it. The archives that they point to are
- * made here; the repositories are not there, so what is judged of them is where they were sought.
+/**
+ * Replays every recorded module response in `vectors/responses`. The archives that they point to are created here. The
+ * repositories do not exist, so the tests check only which URL the mirror tried.
  */
 
-/** One exchange of `recorded-exchanges.json`, in the order of the file; a host of its own where none was recorded. */
+/** The exchanges of `recorded-exchanges.json`, in order. `other.example` stands in where no host was recorded. */
 const EXCHANGES: readonly Exchange[] = [
   {
     at: `${TERRAFORM}/hashicorp/consul/aws/0.7.4`,
@@ -43,16 +43,16 @@ const EXCHANGES: readonly Exchange[] = [
   },
   { at: 'other.example/test/mymodule/gcp/1.2.3', archive: 'other.example/test/mymodule/gcp/1.2.3/archive.tgz' },
   { at: `${TERRAFORM}/does/not/exist/1.0.0` },
-  // A remark of two projects, and no answer.
+  // This entry is a remark from two projects, not a response.
   { at: undefined },
 ]
 
 interface Exchange {
-  /** `HOST/NAMESPACE/NAME/SYSTEM/VERSION`, as the mirror is asked. */
+  /** `HOST/NAMESPACE/NAME/SYSTEM/VERSION`, as requested from the mirror. */
   readonly at: string | undefined
   /** Without `https://`: an archive must be fetched from here. */
   readonly archive?: string
-  /** A repository of github.com must be asked for. */
+  /** The repository on github.com that the mirror must try to fetch. */
   readonly git?: string
 }
 
@@ -63,53 +63,53 @@ interface Recorded {
   readonly body?: string
 }
 
-describeVectors('every recorded answer about modules has the outcome that it should', () => {
-  test('recorded exchanges', async (context) => {
+describeVectors('recorded module registry responses', () => {
+  test('each recorded module download response leads to the expected archive, repository or 404', async (context) => {
     if (gitHttpBackend() === undefined) return context.skip()
-    const recorded = readJsonVector(`${FOLDER}recorded-exchanges.json`) as Recorded[]
+    const recorded = readJsonVector(`${DIRECTORY}recorded-exchanges.json`) as Recorded[]
     expect(recorded).toHaveLength(EXCHANGES.length)
     await using source = await SourceFolder.make({ 'top/main.tf': '# top\n' })
     const archive: Reply = {
       body: source.run('tar', '-cz', 'top'),
       headers: { 'content-type': 'application/octet-stream' },
     }
-    const answers: Record<string, Reply | string> = {}
+    const responses: Record<string, Reply | string> = {}
     for (const [index, exchange] of EXCHANGES.entries()) {
       if (exchange.at === undefined) continue
       const { status, headers = {}, body = '' } = recorded[index] ?? {}
       const [host = '', namespace, name, system, version] = exchange.at.split('/')
       const base = `https://${host}${SERVICES[host] ?? '/v1/modules/'}${namespace}/${name}/${system}`
-      answers[`https://${host}/.well-known/terraform.json`] = `{"modules.v1":"${SERVICES[host] ?? '/v1/modules/'}"}`
+      responses[`https://${host}/.well-known/terraform.json`] = `{"modules.v1":"${SERVICES[host] ?? '/v1/modules/'}"}`
       if (status === 404) continue
-      const earlier = JSON.parse(String(answers[`${base}/versions`] ?? '{"modules":[{"versions":[]}]}'))
+      const earlier = JSON.parse(String(responses[`${base}/versions`] ?? '{"modules":[{"versions":[]}]}'))
       earlier.modules[0].versions.push({ version })
-      answers[`${base}/versions`] = JSON.stringify(earlier)
-      // Length and coding of the answer are those of this one.
+      responses[`${base}/versions`] = JSON.stringify(earlier)
+      // The server sets its own length and encoding.
       const { 'content-encoding': _, 'content-length': __, ...kept } = headers
-      answers[`${base}/${version}/download`] = { status: status ?? 204, headers: kept, body }
-      if (exchange.archive !== undefined) answers[`https://${exchange.archive}`] = archive
+      responses[`${base}/${version}/download`] = { status: status ?? 204, headers: kept, body }
+      if (exchange.archive !== undefined) responses[`https://${exchange.archive}`] = archive
     }
-    await using registry = await startMirrorOver(createRecordedSite(answers), {
+    await using registry = await startMirrorOver(createRecordedSite(responses), {
       hosts: [TERRAFORM, OPENTOFU, ...OTHERS],
     })
-    for (const { at, archive: wanted, git } of EXCHANGES) {
+    for (const { at, archive: expected, git } of EXCHANGES) {
       if (at === undefined) continue
-      const answer = await registry.mirror.ask(`/v1/modules/${at}/download`)
-      if (wanted !== undefined) {
-        expect(answer.status, `${at}: ${answer.body}`).toBe(204)
-        expect(registry.asked.get(`https://${wanted}`), at).toBe(1)
+      const response = await registry.mirror.ask(`/v1/modules/${at}/download`)
+      if (expected !== undefined) {
+        expect(response.status, `${at}: ${response.body}`).toBe(204)
+        expect(registry.requestCounts.get(`https://${expected}`), at).toBe(1)
       } else if (git !== undefined) {
-        expect([answer.status, answer.json().upstream_url], at).toEqual([502, `https://github.com/${git}`])
-        expect(answer.json().code).toBe('UPSTREAM_STATUS')
+        expect([response.status, response.json().upstream_url], at).toEqual([502, `https://github.com/${git}`])
+        expect(response.json().code).toBe('UPSTREAM_STATUS')
       } else {
-        expect([answer.status, answer.json().code], at).toEqual([404, 'MODULE_NOT_FOUND'])
+        expect([response.status, response.json().code], at).toEqual([404, 'MODULE_NOT_FOUND'])
       }
     }
   })
 
-  test('the lists of hashicorp/consul/aws, of a file and of a conversation', async () => {
+  test('both recorded version lists of hashicorp/consul/aws are served completely', async () => {
     for (const list of [
-      readVector(`${FOLDER}${TERRAFORM}/module_consul_aws_versions.json`),
+      readVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_versions.json`),
       String(
         cassette('fetches_module_versions')[`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]?.body,
       ),
@@ -117,35 +117,35 @@ describeVectors('every recorded answer about modules has the outcome that it sho
       await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body: list }), {
         hosts: [TERRAFORM],
       })
-      const answer = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
+      const response = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
       const [{ versions }] = JSON.parse(list).modules
-      const wanted = versions.map(({ version }: { version: string }) => canonicalVersion(version))
-      const found = answer.json().modules[0].versions.map(({ version }: { version: string }) => version)
-      expect([answer.status, found.toSorted()]).toEqual([200, [...new Set(wanted)].sort()])
+      const expected = versions.map(({ version }: { version: string }) => canonicalVersion(version))
+      const found = response.json().modules[0].versions.map(({ version }: { version: string }) => version)
+      expect([response.status, found.toSorted()]).toEqual([200, [...new Set(expected)].sort()])
       expect(found.length).toBeGreaterThan(10)
     }
   })
 
-  test('an answer to another question in the place of a list', async () => {
-    const body = readVector(`${FOLDER}${TERRAFORM}/module_consul_aws_0.3.8.json.gz`)
+  test('module details in place of a version list give 502 UPSTREAM_INVALID', async () => {
+    const body = readVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_0.3.8.json.gz`)
     await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body }), {
       hosts: [TERRAFORM],
     })
-    const answer = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
-    expect([answer.status, answer.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
+    const response = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
+    expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
   })
 
-  test('conversations: a git:// location is refused by its name; a module that is not there is not there', async () => {
-    const answers = {
+  test('a recorded git:// location is rejected, and a recorded missing module gives 404', async () => {
+    const responses = {
       ...cassette('fetches_the_source_for_a_module_dependency'),
       ...cassette('raises_DependencyNotFound_when_the_module_does_not_exist'),
       [`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]:
         '{"modules":[{"versions":[{"version":"0.9.3"}]}]}',
     }
-    await using registry = await startMirrorOver(createRecordedSite(answers), { hosts: [TERRAFORM] })
-    const refused = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/0.9.3/download`)
-    expect([refused.status, refused.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
-    expect(refused.json().error).toContain('(git)')
+    await using registry = await startMirrorOver(createRecordedSite(responses), { hosts: [TERRAFORM] })
+    const rejected = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/0.9.3/download`)
+    expect([rejected.status, rejected.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
+    expect(rejected.json().error).toContain('(git)')
     const absent = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/does/not/exist/versions`)
     expect([absent.status, absent.json().code]).toEqual([404, 'MODULE_NOT_FOUND'])
   })
@@ -163,7 +163,7 @@ function site(path: string, reply: Reply) {
   })
 }
 
-/** The answers of a VCR cassette, by URL. */
+/** The responses of a VCR cassette, by URL. */
 function cassette(name: string): Record<string, Reply> {
   interface Interaction {
     readonly request: { readonly uri: string }
@@ -174,7 +174,7 @@ function cassette(name: string): Record<string, Reply> {
     }
   }
   const { http_interactions: interactions }: { http_interactions: Interaction[] } = parse(
-    readVector(`${FOLDER}${TERRAFORM}/vcr/${name}.yml`),
+    readVector(`${DIRECTORY}${TERRAFORM}/vcr/${name}.yml`),
   )
   return Object.fromEntries(
     interactions.map(({ request, response: { status, headers, body } }) => {

@@ -3,14 +3,13 @@ import { join } from 'node:path'
 import type { Reply, Site } from './data-origin.ts'
 import { filesBelow, readText } from './data-set.ts'
 
-/** A module of the data: its address below a host, and the tags of its repository as the file has them. */
+/** A module's address without the host, and the tags of its repository. */
 export interface DataModule {
   /** `NAMESPACE/NAME/SYSTEM`. */
   readonly name: string
   readonly tags: readonly string[]
 }
 
-/** Every module file of the slice. */
 export function readModules(): DataModule[] {
   return filesBelow('modules').map((file) => {
     const [, , namespace, name, system = ''] = file.split('/')
@@ -27,12 +26,11 @@ export function moduleVersionsJson({ tags }: DataModule): string {
   return JSON.stringify({ modules: [{ versions: tags.map((tag) => ({ version: withoutV(tag) })) }] }, null, 2)
 }
 
-/** `download`: the tag as it is. Of two tags for one path, the later one's file stays. */
+/** The `download` response, with the tag unchanged. If two tags give the same version, the later one wins. */
 export function moduleDownloadJson({ name }: DataModule, tag: string): string {
   return JSON.stringify({ location: `git::${repositoryUrl(name)}?ref=${tag}` }, null, 2)
 }
 
-/** Where the repository of a module is. */
 export function repositoryUrl(name: string): string {
   const [namespace, module, system] = name.split('/')
   return `https://github.com/${namespace}/terraform-${system}-${module}`
@@ -44,8 +42,8 @@ export function withoutV(tag: string): string {
 }
 
 /**
- * registry.opentofu.org for these modules, and github.com as a server of plain files: all repositories there are the
- * one in `gitDir`, whose commit has all the tags in `tagged`.
+ * Imitates registry.opentofu.org for these modules, and github.com as a static file server. Every repository is the one
+ * in `gitDir`, whose commit has all the tags in `tagged`.
  */
 export function createModuleSite(
   host: string,
@@ -57,7 +55,7 @@ export function createModuleSite(
   const names = new Map(modules.map(({ name }) => [repositoryUrl(name), name]))
   return async (url) => {
     if (url === `https://${host}/.well-known/terraform.json`) return { body: '{"modules.v1":"/v1/modules/"}' }
-    if (url.startsWith(base)) return registryAnswer(byName, url.slice(base.length))
+    if (url.startsWith(base)) return registryResponse(byName, url.slice(base.length))
     const [, repository = '', path = ''] = /^(https:\/\/github\.com\/[^/]+\/[^/]+)\/(.+?)(?:\?|$)/.exec(url) ?? []
     const name = names.get(repository)
     if (name === undefined) return undefined
@@ -71,7 +69,7 @@ export function createModuleSite(
   }
 }
 
-function registryAnswer(byName: ReadonlyMap<string, DataModule>, path: string): Reply | undefined {
+function registryResponse(byName: ReadonlyMap<string, DataModule>, path: string): Reply | undefined {
   const [namespace, name, system, version, action] = path.split('/').map(decodeURIComponent)
   const module = byName.get(`${namespace}/${name}/${system}`)
   if (module === undefined) return undefined

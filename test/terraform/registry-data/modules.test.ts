@@ -19,7 +19,7 @@ import { startMirrorOver } from './registry-mirror.ts'
 import { forEachOf, Tally } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
-const PLACE = 'v1-derived/v1/modules/'
+const DERIVED_DIRECTORY = 'v1-derived/v1/modules/'
 /** Terraform's grammar of a module's address; no source can have any other. */
 const ADDRESS = /^[0-9A-Za-z](?:[\w-]{0,62}[0-9A-Za-z])?\/[0-9A-Za-z](?:[\w-]{0,62}[0-9A-Za-z])?\/[0-9a-z]{1,64}$/
 
@@ -29,10 +29,10 @@ beforeAll(async () => {
 })
 afterAll(() => repository[Symbol.asyncDispose]())
 
-describeVectors('every module of real registry data lists and resolves through the mirror', () => {
-  test('the test renders answers as the generator of registry.opentofu.org does', () => {
+describeVectors('modules from real registry data', () => {
+  test('the fake registry renders module responses exactly as registry.opentofu.org does', () => {
     const modules = new Map(readModules().map((module) => [module.name, module]))
-    const derived = filesBelow(PLACE).map((file) => file.slice(PLACE.length))
+    const derived = filesBelow(DERIVED_DIRECTORY).map((file) => file.slice(DERIVED_DIRECTORY.length))
     expect(derived).toHaveLength(9)
     for (const path of derived) {
       const [namespace, name, system, version] = path.split('/')
@@ -40,11 +40,11 @@ describeVectors('every module of real registry data lists and resolves through t
       if (module === undefined) throw new Error(`${path} is not in the slice`)
       const tag = module.tags.find((each) => withoutV(each) === version) ?? ''
       const rendered = version === 'versions' ? moduleVersionsJson(module) : moduleDownloadJson(module, tag)
-      expect(rendered, path).toBe(readText(PLACE + path))
+      expect(rendered, path).toBe(readText(DERIVED_DIRECTORY + path))
     }
   })
 
-  test('every tag of the data is the ref of its location', () => {
+  test('every real git tag is parsed correctly as the ref of a module location', () => {
     let count = 0
     for (const module of readModules()) {
       for (const tag of module.tags) {
@@ -58,9 +58,9 @@ describeVectors('every module of real registry data lists and resolves through t
     expect(count).toBe(2_647)
   })
 
-  // Half a minute: in `npm run test:large`.
+  // Takes half a minute, so it runs only in `npm run test:large`.
   test.skipIf(gitHttpBackend() === undefined || process.env.HEAVY === undefined)(
-    'every file, counted',
+    'the mirror lists every valid module of the data set, and fetches one version of each',
     { timeout: 300_000 },
     async () => {
       const commit = await repository.commit({ 'main.tf': '# module\n' })
@@ -78,15 +78,15 @@ describeVectors('every module of real registry data lists and resolves through t
           return tally.add('of an address that no client can write: 404')
         }
         const versions = list.json().modules[0].versions.map(({ version }: { version: string }) => version)
-        const wanted = new Set(module.tags.flatMap((tag) => canonicalVersion(withoutV(tag)) ?? []))
-        expect(new Set(versions), module.name).toEqual(wanted)
-        expect(versions, module.name).toHaveLength(wanted.size)
+        const expected = new Set(module.tags.flatMap((tag) => canonicalVersion(withoutV(tag)) ?? []))
+        expect(new Set(versions), module.name).toEqual(expected)
+        expect(versions, module.name).toHaveLength(expected.size)
         tally.add('versions in the data', module.tags.length)
         tally.add('versions listed', versions.length)
         for (const tag of tagged.get(module.name)?.slice(0, 1) ?? []) {
           const version = encodeURIComponent(versionOf(tag))
-          const answer = await registry.mirror.ask(`/v1/modules/${HOST}/${module.name}/${version}/download`)
-          expect(answer.status, `${module.name} ${tag}: ${answer.body}`).toBe(204)
+          const response = await registry.mirror.ask(`/v1/modules/${HOST}/${module.name}/${version}/download`)
+          expect(response.status, `${module.name} ${tag}: ${response.body}`).toBe(204)
           tally.add('versions fetched from their repository')
         }
       })
@@ -104,7 +104,7 @@ const EXPECTED = {
   'versions fetched from their repository': 22,
 }
 
-/** All tags of one version: that of the first tag of an odd form, else of the newest. */
+/** All tags of one version: the first with an unusual tag, or else the newest. */
 function sample({ tags }: DataModule): string[] {
   const chosen = tags.find((tag) => !/^v?\d+\.\d+\.\d+$/.test(tag)) ?? tags[0] ?? ''
   return tags.filter((tag) => versionOf(tag) === versionOf(chosen))

@@ -9,32 +9,32 @@ import { createRegistrySite, type SiteProvider } from './registry-site.ts'
 import { forEachOf, Tally } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
-/** Odd providers with few versions: enough to see every oddity of names and versions in this form too. */
+/** Unusual providers with this few versions are enough to cover every odd name and version. */
 const FEW_VERSIONS = 2
-/** A mirror asks an origin for the later documents of one release at a time. */
-const WHOLE = { timeout: 90_000, interval: 500 }
+/** Generous, because the mirror fetches the remaining download metadata of one release at a time. */
+const POLL_OPTIONS = { timeout: 90_000, interval: 500 }
 
 function readWaypoint(): SiteProvider {
   return { name: 'hashicorp/waypoint', data: readProviderData('providers-2026-format/hashicorp-waypoint.json') }
 }
 
-describeVectors('a registry in the form of 2026, with `packages`', () => {
-  test('real data: every platform has its zh first, then its h1', async () => {
+describeVectors('the `packages` field of the 2026 registry format', () => {
+  test('every platform of a real release is listed with its zh hash, then its h1 hash', async () => {
     const tally = await compareAll([readWaypoint()])
     expect(tally.toObject()).toEqual({ versions: 1, 'platforms with zh, then h1': 10 })
   })
 
-  test('odd names and versions, with an h1 made by the test for each zip: none is lost or mixed up', async () => {
+  test('providers with unusual names and versions get the right h1 hash for each platform', async () => {
     const odd = readProviders().flatMap(({ name, group, data }) =>
       name === undefined || group === 'popular' || data.versions.length > FEW_VERSIONS
         ? []
-        : [{ name, data: withMadeUpH1(data) }],
+        : [{ name, data: withSyntheticH1(data) }],
     )
     const tally = await compareAll(odd)
     expect(tally.toObject()).toEqual({ versions: 16, 'platforms with zh, then h1': 104 })
   })
 
-  test('a zh in `packages` that contradicts the release drops the claims of that platform, and of no other', async () => {
+  test('a wrong zh hash in `packages` drops the unsigned hashes of only that platform', async () => {
     const waypoint = readWaypoint()
     const site = changePackages(await createRegistrySite(HOST, [waypoint]), (packages) => {
       packages.linux_amd64?.hashes.splice(0, 1, `zh:${'0'.repeat(64)}`)
@@ -44,19 +44,19 @@ describeVectors('a registry in the form of 2026, with `packages`', () => {
       const expected = platform === 'linux_amd64' ? [`zh:${target.shasum}`] : [`zh:${target.shasum}`, target.h1]
       await expect.poll(() => hashesOf(registry, platform), { message: platform }).toEqual(expected)
     }
-    const noted = registry.mirror.logLines.filter(({ msg }) => String(msg).includes('unsigned hashes'))
-    expect([...new Set(noted.map(({ msg }) => msg))]).toEqual([
+    const warnings = registry.mirror.logLines.filter(({ msg }) => String(msg).includes('unsigned hashes'))
+    expect([...new Set(warnings.map(({ msg }) => msg))]).toEqual([
       expect.stringContaining('dropped 2 unsigned hashes of terraform-provider-waypoint_0.1.0_linux_amd64.zip'),
     ])
   })
 
-  test('`packages` without the platform, without hashes, or with hashes of unknown schemes leaves the zh alone', async () => {
+  test('only the zh hash is listed if `packages` has no usable hashes for a platform', async () => {
     const waypoint = readWaypoint()
     const site = changePackages(await createRegistrySite(HOST, [waypoint]), (packages) => {
       delete packages.linux_amd64
       packages.linux_arm64?.hashes.splice(0)
       packages.darwin_amd64?.hashes.splice(0, 2, 'h2:AAAA', 'h1:short', 'no scheme')
-      // Order and repetition are the origin's; what a client gets has zh first and each hash once.
+      // Whatever the origin's order and duplicates, a client gets zh first and each hash once.
       packages.darwin_arm64?.hashes.reverse().push(...packages.darwin_arm64.hashes)
     })
     await using registry = await startMirrorOver(site, { hosts: [HOST] })
@@ -68,12 +68,12 @@ describeVectors('a registry in the form of 2026, with `packages`', () => {
   })
 })
 
-async function hashesOf(registry: { ask(path: string): Promise<{ json: unknown }> }, platform: string) {
-  const { json } = await registry.ask(`${HOST}/hashicorp/waypoint/0.1.0.json`)
+async function hashesOf(registry: { fetchJson(path: string): Promise<{ json: unknown }> }, platform: string) {
+  const { json } = await registry.fetchJson(`${HOST}/hashicorp/waypoint/0.1.0.json`)
   return (json as { archives: Record<string, { hashes: string[] }> }).archives[platform]?.hashes
 }
 
-/** Serves the providers, and compares every hash of every version document with the data. */
+/** Serves the providers, and compares every hash of every VERSION.json with the data. */
 async function compareAll(providers: readonly SiteProvider[]): Promise<Tally> {
   const tally = new Tally()
   const wrong: string[] = []
@@ -82,17 +82,17 @@ async function compareAll(providers: readonly SiteProvider[]): Promise<Tally> {
     [...usableProvider(data).versions].map(([version, { targets }]) => ({ name, version, targets })),
   )
   await forEachOf(versions, 8, async ({ name, version, targets }) => {
-    const ask = () => registry.ask(`${HOST}/${name}/${version}.json`)
-    const listedIn = ({ json }: Awaited<ReturnType<typeof ask>>) =>
+    const fetchVersion = () => registry.fetchJson(`${HOST}/${name}/${version}.json`)
+    const listedIn = ({ json }: Awaited<ReturnType<typeof fetchVersion>>) =>
       Object.entries<{ hashes: string[] }>(json.archives ?? {})
-    // The first answer comes from the document of one platform. Those of the others, which state their h1, follow.
+    // The first response uses the metadata of one platform. The h1 hashes of the others arrive later.
     await expect
-      .poll(async () => listedIn(await ask()).every(([, { hashes }]) => hashes.length === 2), WHOLE)
+      .poll(async () => listedIn(await fetchVersion()).every(([, { hashes }]) => hashes.length === 2), POLL_OPTIONS)
       .toBe(true)
-    const answer = await ask()
-    const { status } = answer
+    const response = await fetchVersion()
+    const { status } = response
     tally.add('versions')
-    const listed = listedIn(answer)
+    const listed = listedIn(response)
     if (status !== 200 || listed.length !== targets.size) wrong.push(`${name} ${version}: ${status}`)
     for (const [platform, { hashes }] of listed) {
       const { shasum, h1 } = targets.get(platform) ?? {}
@@ -109,8 +109,8 @@ function targetsOf({ data }: SiteProvider): ReadonlyMap<string, Target> {
   return usableProvider(data).versions.get('0.1.0')?.targets ?? new Map()
 }
 
-/** An h1 that follows from the zip's digest: another one for every zip, and the right one can be told. */
-function withMadeUpH1({ versions, ...rest }: ProviderData): ProviderData {
+/** Derives an h1 from each zip's digest, so that it is unique and predictable. */
+function withSyntheticH1({ versions, ...rest }: ProviderData): ProviderData {
   const h1Of = (shasum: string): string => `h1:${createHash('sha256').update(shasum).digest('base64')}`
   return {
     ...rest,
@@ -123,7 +123,7 @@ function withMadeUpH1({ versions, ...rest }: ProviderData): ProviderData {
 
 type Packages = Record<string, { hashes: string[] }>
 
-/** The site with other `packages` in every download document. */
+/** Wraps a site to change `packages` in all download metadata. */
 function changePackages(site: Site, change: (packages: Packages) => void): Site {
   return async (url) => {
     const reply = await site(url)

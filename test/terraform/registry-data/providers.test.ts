@@ -6,40 +6,42 @@ import { type MirrorAnswer, type RegistryMirror, startMirrorOverDataSet } from '
 import { forEachOf, Tally } from './tally.ts'
 
 const HOST = 'registry.opentofu.org'
-/** Versions in flight at once: each one is some fourteen requests to the origin. */
-const VERSIONS_AT_ONCE = 6
+/** Each version takes about fourteen requests to the origin. */
+const VERSION_CONCURRENCY = 6
 const LISTED = 'platforms listed, each with the zh of the data alone and a URL of its own'
 const UNKNOWN_PROTOCOL =
   '  of them with protocols that a client would refuse of the registry, which no mirror document states'
 
-describeVectors('all that a client could use of real registry data comes through the mirror', () => {
-  test('every provider, version and platform of the slice, counted', { timeout: 600_000 }, async () => {
+describeVectors('providers from real registry data', () => {
+  test('the mirror lists every provider, version and platform of the data set that clients can use', {
+    timeout: 600_000,
+  }, async () => {
     const providers = readProviders()
     const served = providers.filter(({ name }) => name !== undefined)
     const tally = new Tally(Object.keys(EXPECTED))
-    const wrong: string[] = []
+    const mismatches: string[] = []
     await using registry = await startMirrorOverDataSet(HOST)
     const started = performance.now()
 
     await forEachOf(providers, 4, async (provider) => {
-      for (const problem of await checkIndex(registry, provider, tally)) wrong.push(problem)
+      for (const problem of await checkIndex(registry, provider, tally)) mismatches.push(problem)
     })
     const versions = served.flatMap(({ name = '', data }) =>
       chooseVersions(usableProvider(data).versions).map(([version, usable]) => ({ name, version, usable })),
     )
-    await forEachOf(versions, VERSIONS_AT_ONCE, async (each) => {
-      for (const problem of await checkVersion(registry, each, tally)) wrong.push(problem)
+    await forEachOf(versions, VERSION_CONCURRENCY, async (each) => {
+      for (const problem of await checkVersion(registry, each, tally)) mismatches.push(problem)
     })
-    const { accepted, refused } = await countVerdicts(registry)
+    const { accepted, refused } = await countVerificationResults(registry)
 
     const seconds = ((performance.now() - started) / 1_000).toFixed(1)
     console.log(`registry data through the mirror, ${seconds} s:\n${tally}`)
-    expect(wrong).toEqual([])
-    // Each version was judged by one document at the least; those of its other platforms may come later.
+    expect(mismatches).toEqual([])
+    // At least one platform of each version was verified. The others may follow later.
     expect([accepted >= versions.length, refused]).toEqual([true, 0])
-    expect(tally.toObject()).toEqual({ ...EXPECTED, ...(IS_WHOLE ? {} : EXPECTED_OF_SOME) })
+    expect(tally.toObject()).toEqual({ ...EXPECTED, ...(CHECKS_ALL_VERSIONS ? {} : EXPECTED_FOR_SAMPLE) })
 
-    // Whatever is left out is left out for a reason that the log states, and nothing else was.
+    // The log gives a reason for every omission, and there are no others.
     const lines = registry.mirror.logLines
     const problems = lines.flatMap(({ provider, problems }) => (problems === undefined ? [] : [{ provider, problems }]))
     expect(problems).toEqual([
@@ -52,11 +54,11 @@ describeVectors('all that a client could use of real registry data comes through
   })
 })
 
-const IS_WHOLE = process.env.HEAVY !== undefined
+const CHECKS_ALL_VERSIONS = process.env.HEAVY !== undefined
 
 /**
- * Every version in `npm run test:large`. Otherwise those with an unusual spelling, and the first of all that differ only in
- * their number and digests.
+ * Every version in `npm run test:large`. Otherwise, the versions with an unusual spelling, and one from each group that
+ * differs only in version number and digests.
  */
 function chooseVersions(versions: ReadonlyMap<string, UsableVersion>): [string, UsableVersion][] {
   const shapes = new Set<string>()
@@ -65,17 +67,17 @@ function chooseVersions(versions: ReadonlyMap<string, UsableVersion>): [string, 
     const shape = JSON.stringify([protocols, files.sort()]).replaceAll(spelling, '')
     const isNew = !shapes.has(shape)
     shapes.add(shape)
-    return IS_WHOLE || isNew || spelling !== version || version.includes('+')
+    return CHECKS_ALL_VERSIONS || isNew || spelling !== version || version.includes('+')
   })
 }
 
-/** Where it is other than of all. */
-const EXPECTED_OF_SOME = {
+/** The counts that differ if only some versions are checked. */
+const EXPECTED_FOR_SAMPLE = {
   'platforms listed, each with the zh of the data alone and a URL of its own': 3979,
   '  of them under a file name that is not the usual one': 57,
 }
 
-/** As the data has it. A change here is a change of what is served, or of the data. */
+/** A change to these counts means that either the data or the mirror's behavior has changed. */
 const EXPECTED = {
   'providers of the group odd': 57,
   'providers of the group odd-misplaced': 2,
@@ -107,7 +109,7 @@ async function checkIndex(registry: RegistryMirror, provider: Provider, tally: T
   const { versions, leftOutVersions, leftOutPlatforms } = usableProvider(data)
   for (const { reason } of leftOutVersions) tally.add(`versions left out: ${reason}`)
   for (const { reason } of leftOutPlatforms) tally.add(`platforms left out: ${reason}`)
-  const { status, json } = await registry.ask(`${HOST}/${name}/index.json`)
+  const { status, json } = await registry.fetchJson(`${HOST}/${name}/index.json`)
   if (status !== 200) return [`${name}: index.json is ${status} ${json.code}`]
   const listed = Object.keys(json.versions)
   tally.add('providers listed')
@@ -120,9 +122,9 @@ async function checkIndex(registry: RegistryMirror, provider: Provider, tally: T
   ]
 }
 
-/** A file where the generator does not look is under no address, whichever way its path is read. */
+/** A file that the generator does not find has no address, however its path is interpreted. */
 async function checkMisplaced(registry: RegistryMirror, { file, data }: Provider, tally: Tally): Promise<string[]> {
-  const [namespace, folder, type] = file
+  const [namespace, directory, type] = file
     .replace(/\.json(\.gz)?$/, '')
     .split('/')
     .slice(2)
@@ -132,58 +134,58 @@ async function checkMisplaced(registry: RegistryMirror, { file, data }: Provider
     'platforms left out: of a provider without an address',
     data.versions.flatMap(({ targets }) => targets).length,
   )
-  const names = [`${namespace}/${type}`, `${namespace}/${folder}`]
-  const answers = await Promise.all(names.map((name) => registry.ask(`${HOST}/${name}/index.json`)))
-  return answers
+  const names = [`${namespace}/${type}`, `${namespace}/${directory}`]
+  const responses = await Promise.all(names.map((name) => registry.fetchJson(`${HOST}/${name}/index.json`)))
+  return responses
     .filter(({ status, json }) => status !== 404 || json.code !== 'PROVIDER_NOT_FOUND')
     .map(({ status, json }) => `${file}: ${status} ${json.code}`)
 }
 
-interface Asked {
+interface RequestedVersion {
   readonly name: string
   readonly version: string
   readonly usable: UsableVersion
 }
 
 /** `VERSION.json` has exactly the platforms of the data, each with the digest of its own zip and nothing else. */
-async function checkVersion(registry: RegistryMirror, asked: Asked, tally: Tally): Promise<string[]> {
-  const { name, version, usable } = asked
+async function checkVersion(registry: RegistryMirror, requested: RequestedVersion, tally: Tally): Promise<string[]> {
+  const { name, version, usable } = requested
   if (usable.spelling !== version) tally.add('  of them spelled otherwise in the data, such as 1.14')
   if (version.includes('+')) tally.add('  of them with build metadata')
   if (!speaksKnownProtocol(usable.protocols)) tally.add(UNKNOWN_PROTOCOL)
 
-  const { status, json } = await askPatiently(registry, `${HOST}/${name}/${version}.json`)
+  const { status, json } = await fetchWithRetries(registry, `${HOST}/${name}/${version}.json`)
   if (status !== 200) return [`${name} ${version}: ${status} ${json.code} ${json.error}`]
   const archives = new Map<string, { url: string; hashes: string[] }>(Object.entries(json.archives))
   const extra = [...archives.keys()].filter((platform) => !usable.targets.has(platform))
-  const wrong = extra.map((platform) => `${name} ${version} ${platform} is listed, but the data has none`)
+  const mismatches = extra.map((platform) => `${name} ${version} ${platform} is listed, but the data has none`)
   for (const [platform, { shasum, filename }] of usable.targets) {
     const { url = '', hashes = [] } = archives.get(platform) ?? {}
-    if (hashes.join() === `zh:${shasum}` && isUrlOf(url, { ...asked, platform })) tally.add(LISTED)
-    else wrong.push(`${name} ${version} ${platform}: ${JSON.stringify(archives.get(platform))}`)
+    if (hashes.join() === `zh:${shasum}` && isUrlOf(url, { ...requested, platform })) tally.add(LISTED)
+    else mismatches.push(`${name} ${version} ${platform}: ${JSON.stringify(archives.get(platform))}`)
     const usual = `terraform-provider-${name.split('/')[1]}_${usable.spelling}_${platform}.zip`
     if (filename !== usual) tally.add('  of them under a file name that is not the usual one')
   }
-  return wrong
+  return mismatches
 }
 
-/** On a busy machine the 8 seconds of a document may pass; the work goes on, and who asks again gets it. */
-async function askPatiently(registry: RegistryMirror, path: string): Promise<MirrorAnswer> {
+/** On a busy machine, the 8-second metadata deadline may pass. The fetch continues, so a retry succeeds. */
+async function fetchWithRetries(registry: RegistryMirror, path: string): Promise<MirrorAnswer> {
   for (let tries = 1; ; tries++) {
-    const answer = await registry.ask(path)
-    if (answer.status !== 504 || tries === 20) return answer
+    const response = await registry.fetchJson(path)
+    if (response.status !== 504 || tries === 20) return response
   }
 }
 
-/** The URL is relative to the document, and leads to this package of this mirror and of no other. */
-function isUrlOf(url: string, { name, version, platform }: Asked & { platform: string }): boolean {
-  const folder = `https://mirror.test/under/a/prefix/${HOST}/${name}/`
-  const resolved = decodeURIComponent(new URL(url, `${folder}${version}.json`).href)
-  return resolved.startsWith(`${folder}${version}/${platform}/`) && resolved.endsWith('.zip')
+/** True if the URL is relative to VERSION.json, and leads to exactly this package on this mirror. */
+function isUrlOf(url: string, { name, version, platform }: RequestedVersion & { platform: string }): boolean {
+  const directory = `https://mirror.test/under/a/prefix/${HOST}/${name}/`
+  const resolved = decodeURIComponent(new URL(url, `${directory}${version}.json`).href)
+  return resolved.startsWith(`${directory}${version}/${platform}/`) && resolved.endsWith('.zip')
 }
 
-/** How many packages were accepted, by whatever rule, and how many refused. */
-async function countVerdicts(registry: RegistryMirror): Promise<{ accepted: number; refused: number }> {
+/** How many packages were accepted, by any rule, and how many were rejected. */
+async function countVerificationResults(registry: RegistryMirror): Promise<{ accepted: number; refused: number }> {
   const metrics = await registry.mirror.metrics()
   const lines = metrics.matchAll(/^terramirror_verification_verdicts_total\{verdict="([^"]+)"\} (\d+)$/gm)
   const counts = { accepted: 0, refused: 0 }

@@ -1,17 +1,17 @@
 import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
 import type { Reply, Site } from './data-origin.ts'
 
-/** Answers by their whole URL; everything else is a 404. */
-export function createRecordedSite(answers: Readonly<Record<string, Reply | string>>): Site {
+/** Serves responses by their full URL. Everything else is a 404. */
+export function createRecordedSite(responses: Readonly<Record<string, Reply | string>>): Site {
   return (url) => {
-    const answer = Object.hasOwn(answers, url) ? answers[url] : undefined
-    return typeof answer === 'string' ? { body: answer } : answer
+    const response = Object.hasOwn(responses, url) ? responses[url] : undefined
+    return typeof response === 'string' ? { body: response } : response
   }
 }
 
 /**
- * A recorded download document as it is but for the key, which becomes one of the test, and the SHA256SUMS and signature
- * that it names, made of its own file. Those were not recorded, and the private key is unknown.
+ * Replaces the key in recorded download metadata by a test key, and adds a matching SHA256SUMS and signature. The real
+ * ones were not recorded, and the real private key is unknown.
  */
 export async function withOwnKey(documentUrl: string, recorded: string): Promise<Record<string, Reply | string>> {
   const key = await createOriginKey()

@@ -5,52 +5,50 @@ import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
 import { type Site, startDataOrigin } from './data-origin.ts'
 
-/** The hosts that documents of the data name, besides the registries. */
-const DOCUMENT_HOSTS = ['github.com', 'releases.hashicorp.com', 'releases.example.com']
+/** The hosts that download metadata links to, besides the registries. */
+const DOWNLOAD_HOSTS = ['github.com', 'releases.hashicorp.com', 'releases.example.com']
 
-/** A JSON answer of the mirror. */
 export interface MirrorAnswer {
   readonly status: number
   // biome-ignore lint/suspicious/noExplicitAny: tests look into documents whose shape is what they test
   readonly json: any
 }
 
-/** A real mirror in front of an origin of data, and a client with connections that stay open. */
+/** A real mirror in front of a metadata-only origin, and a keep-alive client. */
 export interface RegistryMirror extends AsyncDisposable {
   readonly mirror: TestMirror
-  /** Asks for a path below the base URL of the network mirror, e.g. `HOST/NAMESPACE/TYPE/index.json`. */
-  ask(path: string): Promise<MirrorAnswer>
+  /** Requests a path below the base URL of the network mirror, e.g. `HOST/NAMESPACE/TYPE/index.json`. */
+  fetchJson(path: string): Promise<MirrorAnswer>
 }
 
-/** How to set it up. */
 export interface RegistryMirrorOptions {
-  /** Hosts that the mirror is allowed to ask as registries. */
+  /** The registries that the mirror may query. */
   readonly hosts: readonly string[]
   /** Configuration of origins, by host. */
   readonly origins?: Record<string, Record<string, unknown>>
 }
 
-/** Starts a mirror over a site in this thread. */
+/** The site runs in this thread. */
 export async function startMirrorOver(site: Site, options: RegistryMirrorOptions) {
   await using opened = new AsyncDisposableStack()
   const authority = await createTestAuthority()
-  const certificate = await authority.issue([...options.hosts, ...DOCUMENT_HOSTS])
+  const certificate = await authority.issue([...options.hosts, ...DOWNLOAD_HOSTS])
   const origin = opened.use(await startDataOrigin(site, certificate))
   const registry = opened.use(await openMirror({ ...options, ...origin, caPem: authority.caPem }))
   const resources = opened.move()
   return {
     mirror: registry.mirror,
-    asked: origin.asked,
-    ask: (path: string) => registry.ask(path),
+    requestCounts: origin.requestCounts,
+    fetchJson: (path: string) => registry.fetchJson(path),
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
 }
 
-/** Starts a mirror over the whole data set; the origin has a thread of its own. */
+/** The origin serves the whole data set from a worker thread. */
 export async function startMirrorOverDataSet(host: string): Promise<RegistryMirror> {
   await using opened = new AsyncDisposableStack()
   const authority = await createTestAuthority()
-  const certificate = await authority.issue([host, ...DOCUMENT_HOSTS])
+  const certificate = await authority.issue([host, ...DOWNLOAD_HOSTS])
   const worker = new Worker(new URL('./registry-origin-worker.ts', import.meta.url), {
     workerData: { host, certificate },
   })
@@ -64,7 +62,7 @@ export async function startMirrorOverDataSet(host: string): Promise<RegistryMirr
   const resources = opened.move()
   return {
     mirror: registry.mirror,
-    ask: (path) => registry.ask(path),
+    fetchJson: (path) => registry.fetchJson(path),
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
 }
@@ -77,7 +75,7 @@ async function openMirror(
     origin: { hosts, address, caPem },
     config: {
       upstream: { proxy, caFile: './origin-ca.pem', retries: 0 },
-      // A run may take minutes; what is tested is what is listed, not how it ages.
+      // A run may take minutes, and expiry is not under test.
       freshness: { versions: '1h' },
       log: { format: 'json', level: 'info' },
       origins,
@@ -86,7 +84,7 @@ async function openMirror(
   const agent = new Agent({ keepAlive: true, ca: mirror.caPem, maxSockets: 64 })
   return {
     mirror,
-    ask: (path) => get(`/providers/${path}`, { port: new URL(mirror.url).port, agent }),
+    fetchJson: (path) => get(`/providers/${path}`, { port: new URL(mirror.url).port, agent }),
     async [Symbol.asyncDispose]() {
       agent.destroy()
       await mirror[Symbol.asyncDispose]()
@@ -96,7 +94,7 @@ async function openMirror(
 
 function get(path: string, { port, agent }: { port: string; agent: Agent }): Promise<MirrorAnswer> {
   return new Promise((resolve, reject) => {
-    const asked = request(
+    const outgoing = request(
       { host: '127.0.0.1', servername: 'localhost', port, path, agent, headers: { host: `localhost:${port}` } },
       (response) => {
         const chunks: Buffer[] = []
@@ -107,7 +105,7 @@ function get(path: string, { port, agent }: { port: string; agent: Agent }): Pro
         })
       },
     )
-    asked.on('error', reject)
-    asked.end()
+    outgoing.on('error', reject)
+    outgoing.end()
   })
 }

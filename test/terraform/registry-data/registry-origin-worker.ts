@@ -3,7 +3,7 @@ import { startDataOrigin } from './data-origin.ts'
 import { readProviders } from './data-set.ts'
 import { createRegistrySite } from './registry-site.ts'
 
-/** The whole data set as a registry, on a thread of its own; says where it listens, ends when told anything. */
+/** Serves the whole data set as a registry. Posts its address to the parent, and exits on any message. */
 
 const { host, certificate } = workerData
 const providers = readProviders().flatMap(({ name, data }) => (name === undefined ? [] : [{ name, data }]))

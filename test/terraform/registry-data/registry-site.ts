@@ -3,7 +3,6 @@ import type { Reply, Site } from './data-origin.ts'
 import { type ProviderData, readKeys, type Target, type VersionEntry } from './data-set.ts'
 import { downloadDocument, type ListedKey, listedKey, sha256Sums, versionsDocument } from './v1-documents.ts'
 
-/** A provider to serve. */
 export interface SiteProvider {
   /** `NAMESPACE/TYPE`. */
   readonly name: string
@@ -16,13 +15,11 @@ interface Download {
 }
 
 /**
- * registry.opentofu.org, or a host of another name, as the generator of its site makes it out of the data, with the
- * releases of github.com that its documents name. Two things are not in the data and are made here:
+ * Imitates registry.opentofu.org at `host`, as its generator builds it from the data, and the github.com releases that
+ * it links to. The data has no SHA256SUMS or signatures, so they are created here.
  *
- * - SHA256SUMS: of the targets of a version.
- * - Its signature, for providers with keys. The private keys of the data are unknown, so the last listed key is replaced
- *   by one of the test, which signs; the others stay before it as they are. Providers without keys have none here
- *   either: `gpg_public_keys` is null, and the signature is a 404.
+ * The real private keys are unknown, so a test key replaces a provider's last listed key, and signs. For a provider
+ * without keys, `gpg_public_keys` is null and the signature is a 404.
  */
 export async function createRegistrySite(host: string, providers: readonly SiteProvider[]): Promise<Site> {
   const key = await createOriginKey()
@@ -47,7 +44,7 @@ export async function createRegistrySite(host: string, providers: readonly SiteP
     if (url === `https://${host}/.well-known/terraform.json`) return { body: '{"providers.v1":"/v1/providers/"}' }
     if (url.startsWith(base)) {
       const [namespace, type, ...rest] = url.slice(base.length).split('/')
-      return served.get(`${namespace}/${type}`)?.answer(rest.join('/'))
+      return served.get(`${namespace}/${type}`)?.respond(rest.join('/'))
     }
     const body = sumsBytes(url)
     if (body !== undefined) return { body, headers: OCTETS }
@@ -61,7 +58,7 @@ const OCTETS = { 'content-type': 'application/octet-stream' }
 class ServedProvider {
   readonly data: ProviderData
   readonly keys: readonly ListedKey[]
-  /** By path. The generator writes one file for each: of two entries for one version, the later one stays. */
+  /** By path. The generator writes one file for each, so the later entry for a duplicate version wins. */
   readonly #downloads = new Map<string, Download>()
 
   constructor(data: ProviderData, keys: readonly ListedKey[]) {
@@ -74,7 +71,7 @@ class ServedProvider {
     }
   }
 
-  answer(path: string): Reply | undefined {
+  respond(path: string): Reply | undefined {
     if (path === 'versions') return { body: versionsDocument(this.data) }
     const download = this.#downloads.get(path)
     return download && { body: downloadDocument(download.entry, download.target, this.keys) }

@@ -10,7 +10,7 @@ import type { Reply } from './data-origin.ts'
 import { createRecordedSite, withOwnKey } from './recorded-site.ts'
 import { startMirrorOver } from './registry-mirror.ts'
 
-const FOLDER = 'responses/'
+const DIRECTORY = 'responses/'
 const TERRAFORM = 'registry.terraform.io'
 const OPENTOFU = 'registry.opentofu.org'
 const CUSTOM = 'terraform.example.org'
@@ -19,20 +19,19 @@ const ZH_RANDOM_200 = 'zh:5f9c7aa76b7c34d722fc9123208e26b22d60440cb47150dd04733b
 const ZH_RANDOM_343 = 'zh:59d98081c4475f2ad77d881c4412c5129c56214892f490adf11c7e7a5a47de9b'
 const ZH_AWS_4620 = 'zh:61ad9739e7d6fca8fddef269cb2ba7285f0632f5f27660755662550e1f69e4bb'
 
-/*
- * Every recorded answer of `vectors/responses`, and what comes of it. Lists of versions are compared with all that they
- * list. A download document is served twice: as it was recorded, when its SHA256SUMS was not recorded and nothing can be
- * verified; and with a key and a SHA256SUMS of the test.
+/**
+ * Replays every recorded response in `vectors/responses`. Version lists are compared completely. Download metadata is
+ * served twice: as recorded, without a SHA256SUMS to verify it, and with a test key and a generated SHA256SUMS.
  */
 
-/** Answers to `NAMESPACE/TYPE/versions`. `count`: versions that a client could choose. */
+/** Responses to `NAMESPACE/TYPE/versions`. `count` is the number of versions that a client could choose. */
 const LISTS = [
   { file: `${TERRAFORM}/random_versions_2023.json`, host: TERRAFORM, name: 'hashicorp/random', count: 30 },
   { file: `${TERRAFORM}/aws_versions_2023.json.gz`, host: TERRAFORM, name: 'hashicorp/aws', count: 324 },
   { file: `${OPENTOFU}/docs_versions.json`, host: OPENTOFU, name: 'hashicorp/random', count: 2 },
 ]
 
-/** Download documents of linux_amd64. The one with `packages` has none for this platform, so no h1 comes of it. */
+/** Download metadata for linux_amd64. The file with `packages` lacks this platform, so it gives no h1. */
 const DOWNLOADS = [
   { file: `${TERRAFORM}/random_2.0.0_linux_amd64_2020.json`, list: LISTS[0], version: '2.0.0', zh: ZH_RANDOM_200 },
   { file: `${TERRAFORM}/random_3.4.3_linux_amd64.json`, list: LISTS[0], version: '3.4.3', zh: ZH_RANDOM_343 },
@@ -40,15 +39,15 @@ const DOWNLOADS = [
   { file: `${OPENTOFU}/docs_download_with_packages.json`, list: LISTS[2], version: '2.0.0', zh: ZH_RANDOM_200 },
 ]
 
-/** Answers to other questions, in the place of a list of versions. */
-const NO_LISTS = [
+/** Responses of other endpoints, served in place of a version list. */
+const NOT_VERSION_LISTS = [
   { file: `${TERRAFORM}/hc-releases-terraform-index.json`, status: 502, code: 'UPSTREAM_INVALID' },
   { file: `${TERRAFORM}/module_consul_aws_versions.json`, status: 502, code: 'UPSTREAM_INVALID' },
-  // It has a list "versions", of strings: each is left out, and an empty list tells clients to look elsewhere.
+  // Its "versions" are strings, which are all skipped. The empty list makes clients try their next source.
   { file: `${TERRAFORM}/module_consul_aws_0.3.8.json.gz`, status: 200, code: undefined },
 ]
 
-/** Whole conversations. `count` is undefined where no list of the provider was recorded: then it is not there. */
+/** VCR cassettes. `count` is undefined if the provider's version list was not recorded, which gives a 404. */
 const CASSETTES = [
   { file: 'fetches_provider_versions.yml', host: TERRAFORM, name: 'hashicorp/aws', count: 190 },
   { file: 'fetches_module_versions.yml', host: TERRAFORM, name: 'hashicorp/aws', count: undefined },
@@ -79,12 +78,12 @@ const CASSETTES = [
   },
 ]
 
-/** Where each host's document leads to; undefined if it offers no providers. In the order of the file. */
+/** Each host's `providers.v1` URL, if any, in the order of discovery.json. */
 const SERVICES: readonly { readonly host: string; readonly base: string | undefined }[] = [
   { host: TERRAFORM, base: `https://${TERRAFORM}/v1/providers/` },
   { host: OPENTOFU, base: `https://${OPENTOFU}/v1/providers/` },
   { host: 'app.terraform.io', base: 'https://app.terraform.io/api/registry/v1/providers/' },
-  // Of 2021, when the same host had modules only; another name, because one mirror has one answer a host.
+  // The same host in 2021, when it had only modules. Renamed, because a host has one discovery document.
   { host: 'app-2021.terraform.io', base: undefined },
   { host: 'gitlab.com', base: undefined },
   { host: 'terralist.example', base: 'https://terralist.example/v1/providers/' },
@@ -97,21 +96,21 @@ const SERVICES: readonly { readonly host: string; readonly base: string | undefi
   { host: 'registry.demothinkupc.com', base: 'https://registry.demothinkupc.com/v1/providers/' },
   { host: 'terrakube.example', base: undefined },
   { host: 'proxied.example', base: undefined },
-  // No document was found for these: the host has none.
+  // No discovery document was found for this host.
   { host: 'spacelift.io', base: undefined },
 ]
 
-/** Files without an answer about providers. */
+/** Files without a response about providers. */
 const NOT_ABOUT_PROVIDERS = ['recorded-exchanges.json', 'module-source-forms.json']
 
-describeVectors('every recorded answer of real registries has the outcome that it should', () => {
-  test('the tables name every file, and no other', () => {
-    const folder = sharedData(`vectors/${FOLDER}`)
-    const files = readdirSync(folder, { recursive: true, withFileTypes: true })
+describeVectors('recorded provider registry responses', () => {
+  test('the test tables cover exactly the recorded response files', () => {
+    const directory = sharedData(`vectors/${DIRECTORY}`)
+    const files = readdirSync(directory, { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
-      .map((entry) => relative(fileURLToPath(folder), join(entry.parentPath, entry.name)))
+      .map((entry) => relative(fileURLToPath(directory), join(entry.parentPath, entry.name)))
     const named = [
-      ...[...LISTS, ...DOWNLOADS, ...NO_LISTS].map(({ file }) => file),
+      ...[...LISTS, ...DOWNLOADS, ...NOT_VERSION_LISTS].map(({ file }) => file),
       ...CASSETTES.map(({ file }) => `${TERRAFORM}/vcr/${file}`),
       'discovery.json',
       ...NOT_ABOUT_PROVIDERS,
@@ -119,116 +118,133 @@ describeVectors('every recorded answer of real registries has the outcome that i
     expect(named.sort()).toEqual(files.sort())
   })
 
-  test.each(LISTS)('a list of versions: $file', async ({ file, host, name, count }) => {
-    const recorded = readVector(FOLDER + file)
+  test.each(LISTS)('the recorded version list $file is served completely', async ({ file, host, name, count }) => {
+    const recorded = readVector(DIRECTORY + file)
     const site = createRecordedSite(registry(host, { [`${name}/versions`]: recorded }))
     await using mirror = await startMirrorOver(site, { hosts: [host] })
-    const { status, json } = await mirror.ask(`${host}/${name}/index.json`)
+    const { status, json } = await mirror.fetchJson(`${host}/${name}/index.json`)
     expect([status, ...Object.keys(json.versions).sort()]).toEqual([200, ...versionsIn(recorded)])
     expect(versionsIn(recorded)).toHaveLength(count)
   })
 
-  test.each(DOWNLOADS)('a download document as recorded, without its SHA256SUMS: $file', async (recorded) => {
-    const { host = '', name = '', file: list = '' } = recorded.list ?? {}
-    const site = createRecordedSite(
-      registry(host, {
-        [`${name}/versions`]: readVector(FOLDER + list),
-        [`${name}/${recorded.version}/download/linux/amd64`]: readVector(FOLDER + recorded.file),
-      }),
-    )
-    await using mirror = await startMirrorOver(site, { hosts: [host] })
-    const { status, json } = await mirror.ask(`${host}/${name}/${recorded.version}.json`)
-    expect([status, json.code]).toEqual([502, 'CHECKSUMS_INVALID'])
-    expect(json.error).toContain('has no SHA256SUMS for this version: checksums 404')
-  })
+  test.each(DOWNLOADS)(
+    'recorded download metadata is rejected if its SHA256SUMS is missing: $file',
+    async (recorded) => {
+      const { host = '', name = '', file: list = '' } = recorded.list ?? {}
+      const site = createRecordedSite(
+        registry(host, {
+          [`${name}/versions`]: readVector(DIRECTORY + list),
+          [`${name}/${recorded.version}/download/linux/amd64`]: readVector(DIRECTORY + recorded.file),
+        }),
+      )
+      await using mirror = await startMirrorOver(site, { hosts: [host] })
+      const { status, json } = await mirror.fetchJson(`${host}/${name}/${recorded.version}.json`)
+      expect([status, json.code]).toEqual([502, 'CHECKSUMS_INVALID'])
+      expect(json.error).toContain('has no SHA256SUMS for this version: checksums 404')
+    },
+  )
 
-  test.each(DOWNLOADS)('a download document with the key of the test: $file', async (recorded) => {
-    const { host = '', name = '', file: list = '' } = recorded.list ?? {}
-    const url = `https://${host}/v1/providers/${name}/${recorded.version}/download/linux/amd64`
-    const site = createRecordedSite({
-      ...registry(host, { [`${name}/versions`]: readVector(FOLDER + list) }),
-      ...(await withOwnKey(url, readVector(FOLDER + recorded.file))),
-    })
-    await using mirror = await startMirrorOver(site, { hosts: [host] })
-    const { status, json } = await mirror.ask(`${host}/${name}/${recorded.version}.json`)
-    expect([status, Object.keys(json.archives), json.archives.linux_amd64?.hashes]).toEqual([
-      200,
-      ['linux_amd64'],
-      [recorded.zh],
-    ])
-    // The other platforms of the list were asked for, and are not there: the log says so of each.
-    const absent = mirror.mirror.logLines.filter(({ msg }) => msg === 'the origin does not publish a listed platform')
-    const { versions } = JSON.parse(readVector(FOLDER + list))
-    const listed = versions.find(({ version }: { version: string }) => version === recorded.version).platforms
-    expect(absent).toHaveLength(listed.length - 1)
-  })
+  test.each(DOWNLOADS)(
+    'recorded download metadata is served when it is signed with a test key: $file',
+    async (recorded) => {
+      const { host = '', name = '', file: list = '' } = recorded.list ?? {}
+      const url = `https://${host}/v1/providers/${name}/${recorded.version}/download/linux/amd64`
+      const site = createRecordedSite({
+        ...registry(host, { [`${name}/versions`]: readVector(DIRECTORY + list) }),
+        ...(await withOwnKey(url, readVector(DIRECTORY + recorded.file))),
+      })
+      await using mirror = await startMirrorOver(site, { hosts: [host] })
+      const { status, json } = await mirror.fetchJson(`${host}/${name}/${recorded.version}.json`)
+      expect([status, Object.keys(json.archives), json.archives.linux_amd64?.hashes]).toEqual([
+        200,
+        ['linux_amd64'],
+        [recorded.zh],
+      ])
+      // The other listed platforms were requested and not found, which is logged for each.
+      const absent = mirror.mirror.logLines.filter(({ msg }) => msg === 'the origin does not publish a listed platform')
+      const { versions } = JSON.parse(readVector(DIRECTORY + list))
+      const listed = versions.find(({ version }: { version: string }) => version === recorded.version).platforms
+      expect(absent).toHaveLength(listed.length - 1)
+    },
+  )
 
-  test.each(NO_LISTS)('an answer to another question in the place of a list: $file', async ({ file, status, code }) => {
-    const site = createRecordedSite(registry(TERRAFORM, { 'acme/widget/versions': readVector(FOLDER + file) }))
-    await using mirror = await startMirrorOver(site, { hosts: [TERRAFORM] })
-    const answer = await mirror.ask(`${TERRAFORM}/acme/widget/index.json`)
-    expect([answer.status, answer.json.code]).toEqual([status, code])
-    if (status === 200) expect(answer.json).toEqual({ versions: {} })
-  })
+  test.each(NOT_VERSION_LISTS)(
+    'an unrelated response in place of a version list gives no versions: $file',
+    async ({ file, status, code }) => {
+      const site = createRecordedSite(registry(TERRAFORM, { 'acme/widget/versions': readVector(DIRECTORY + file) }))
+      await using mirror = await startMirrorOver(site, { hosts: [TERRAFORM] })
+      const response = await mirror.fetchJson(`${TERRAFORM}/acme/widget/index.json`)
+      expect([response.status, response.json.code]).toEqual([status, code])
+      if (status === 200) expect(response.json).toEqual({ versions: {} })
+    },
+  )
 
-  test.each(CASSETTES)('a recorded conversation: $file', async ({ file, host, name, count }) => {
-    const answers = cassette(readVector(`${FOLDER}${TERRAFORM}/vcr/${file}`))
-    await using mirror = await startMirrorOver(createRecordedSite(answers), { hosts: [host] })
-    const { status, json } = await mirror.ask(`${host}/${name}/index.json`)
-    if (count === undefined) {
-      expect([status, json.code]).toEqual([404, 'PROVIDER_NOT_FOUND'])
-      return
-    }
-    const recorded = String(answers[`https://${host}/v1/providers/${name}/versions`]?.body)
-    expect([status, ...Object.keys(json.versions).sort()]).toEqual([200, ...versionsIn(recorded)])
-    expect(versionsIn(recorded)).toHaveLength(count)
-  })
+  test.each(CASSETTES)(
+    'replaying the cassette $file gives its provider versions, or 404 if it has none',
+    async ({ file, host, name, count }) => {
+      const responses = cassette(readVector(`${DIRECTORY}${TERRAFORM}/vcr/${file}`))
+      await using mirror = await startMirrorOver(createRecordedSite(responses), { hosts: [host] })
+      const { status, json } = await mirror.fetchJson(`${host}/${name}/index.json`)
+      if (count === undefined) {
+        expect([status, json.code]).toEqual([404, 'PROVIDER_NOT_FOUND'])
+        return
+      }
+      const recorded = String(responses[`https://${host}/v1/providers/${name}/versions`]?.body)
+      expect([status, ...Object.keys(json.versions).sort()]).toEqual([200, ...versionsIn(recorded)])
+      expect(versionsIn(recorded)).toHaveLength(count)
+    },
+  )
 
-  test('every discovery document leads to the service that it offers, and to nothing if it offers none', async () => {
-    const documents = readJsonVector(`${FOLDER}discovery.json`) as { body: unknown; headers?: Record<string, string> }[]
+  test('each recorded discovery document leads to its provider service, or to NO_PROVIDER_SERVICE', async () => {
+    const documents = readJsonVector(`${DIRECTORY}discovery.json`) as {
+      body: unknown
+      headers?: Record<string, string>
+    }[]
     expect(documents).toHaveLength(SERVICES.length)
-    const answers: Record<string, Reply | string> = {}
+    const responses: Record<string, Reply | string> = {}
     for (const [index, { host, base }] of SERVICES.entries()) {
       const { body, headers } = documents[index] ?? {}
-      if (base !== undefined) answers[`${base}acme/widget/versions`] = '{"versions":[{"version":"1.2.3"}]}'
+      if (base !== undefined) responses[`${base}acme/widget/versions`] = '{"versions":[{"version":"1.2.3"}]}'
       if (body === null) continue
-      answers[`https://${host}/.well-known/terraform.json`] = {
+      responses[`https://${host}/.well-known/terraform.json`] = {
         body: JSON.stringify(body),
         ...(headers && { headers }),
       }
     }
-    await using mirror = await startMirrorOver(createRecordedSite(answers), { hosts: SERVICES.map(({ host }) => host) })
+    await using mirror = await startMirrorOver(createRecordedSite(responses), {
+      hosts: SERVICES.map(({ host }) => host),
+    })
     for (const { host, base } of SERVICES) {
-      const { status, json } = await mirror.ask(`${host}/acme/widget/index.json`)
+      const { status, json } = await mirror.fetchJson(`${host}/acme/widget/index.json`)
       const outcome = base === undefined ? [404, 'NO_PROVIDER_SERVICE', undefined] : [200, undefined, { '1.2.3': {} }]
       expect([status, json.code, json.versions], host).toEqual(outcome)
-      expect(mirror.asked.get(`https://${host}/.well-known/terraform.json`), host).toBe(1)
-      if (base !== undefined) expect(mirror.asked.get(`${base}acme/widget/versions`), host).toBe(1)
+      expect(mirror.requestCounts.get(`https://${host}/.well-known/terraform.json`), host).toBe(1)
+      if (base !== undefined) expect(mirror.requestCounts.get(`${base}acme/widget/versions`), host).toBe(1)
     }
   })
 
-  test('the rest is about modules (module-responses.test.ts): as written, without the host of an origin, paths mean the default origin', async () => {
-    const exchanges = readJsonVector(`${FOLDER}recorded-exchanges.json`) as { request: string }[]
+  test('recorded module paths without an origin host give 404 if the default origin has no modules', async () => {
+    const exchanges = readJsonVector(`${DIRECTORY}recorded-exchanges.json`) as { request: string }[]
     const paths = exchanges.flatMap(({ request }) => URL.parse(request.split(' ')[1] ?? '')?.pathname ?? [])
     expect(exchanges).toHaveLength(12)
     expect(paths).toHaveLength(10)
     expect(paths.filter((path) => path.includes('/providers/'))).toEqual([])
     await using registryMirror = await startMirrorOver(createRecordedSite({}), { hosts: [TERRAFORM] })
     for (const path of paths) {
-      const answer = await registryMirror.mirror.ask(encodeURI(path))
+      const response = await registryMirror.mirror.ask(encodeURI(path))
       // Some paths have placeholders, or belong to a registry with a base path of its own.
       const isWhole = /^\/v1\/modules\/[^%]+$/.test(path)
       const codes = isWhole ? ['NO_MODULE_SERVICE'] : ['INVALID_ADDRESS', 'ROUTE_NOT_FOUND']
-      expect([answer.status, codes.includes(answer.json().code)], path).toEqual([404, true])
+      expect([response.status, codes.includes(response.json().code)], path).toEqual([404, true])
     }
-    // Values of a header and strings of a configuration: nothing that a registry answers at a URL of its own.
-    expect(Object.keys(readJsonVector(`${FOLDER}module-source-forms.json`) as object).length).toBeGreaterThan(0)
+    // This file has header values and source strings, not responses.
+    expect(Object.keys(readJsonVector(`${DIRECTORY}module-source-forms.json`) as object).length).toBeGreaterThan(0)
   })
 })
 
-/** A registry with these answers below its service, by path. */
-function registry(host: string, answers: Record<string, string>): Record<string, Reply | string> {
-  const entries = Object.entries(answers).map(([path, body]) => [`https://${host}/v1/providers/${path}`, body])
+/** A registry with these responses, by their paths below its provider service. */
+function registry(host: string, responses: Record<string, string>): Record<string, Reply | string> {
+  const entries = Object.entries(responses).map(([path, body]) => [`https://${host}/v1/providers/${path}`, body])
   return { [`https://${host}/.well-known/terraform.json`]: DISCOVERY, ...Object.fromEntries(entries) }
 }
 
@@ -238,7 +254,7 @@ function versionsIn(recorded: string): string[] {
   return versions.flatMap(({ version }) => canonicalVersion(version) ?? []).sort()
 }
 
-/** The answers of a VCR cassette, by URL. */
+/** The responses of a VCR cassette, by URL. */
 function cassette(recorded: string): Record<string, Reply> {
   interface Interaction {
     readonly request: { readonly uri: string }

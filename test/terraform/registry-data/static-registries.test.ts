@@ -7,20 +7,17 @@ import { describeVectors } from '../protocol/vectors.ts'
 import { createRecordedSite } from './recorded-site.ts'
 import { startMirrorOver } from './registry-mirror.ts'
 
-/*
- * Registries made of files on a static host, each served as it is: what of it comes through the mirror, and what does
- * not, and why.
- */
+/** Serves real static registries unchanged, and checks what the mirror can use of them. */
 
-/** Every file of `vectors/static-registries`, where its site serves it, and what it comes to. */
+/** Every file of `vectors/static-registries`, where its site serves it, and whether the mirror reads it. */
 const SITES = [
   {
     site: 'azizsoule',
     host: 'azizsoule.github.io',
-    // What the discovery document leads to is a tree of the mirror protocol: there is no list of versions in it.
+    // Service discovery points to a network mirror tree, which has no registry version list.
     below: '/terraform-provider-hostinger/',
     provider: 'azizsoule/hostinger',
-    asks: 'https://azizsoule.github.io/terraform-provider-hostinger/providers/azizsoule/hostinger/versions',
+    requestedUrl: 'https://azizsoule.github.io/terraform-provider-hostinger/providers/azizsoule/hostinger/versions',
     files: {
       'dot-well-known/terraform.json': 'read',
       'providers/azizsoule.github.io/azizsoule/hostinger/index.json': 'never asked for',
@@ -33,7 +30,7 @@ const SITES = [
     host: 'experiment-4.github.io',
     below: '/',
     provider: 'acme/widget',
-    asks: 'https://experiment-4.github.io/v1/providers/acme/widget/versions',
+    requestedUrl: 'https://experiment-4.github.io/v1/providers/acme/widget/versions',
     files: { 'dot-well-known/terraform.json': 'read' },
   },
   {
@@ -41,8 +38,8 @@ const SITES = [
     host: 'testuser2697.github.io',
     below: '/',
     provider: 'acme/widget',
-    asks: 'https://testuser2697.github.io/v1/providers/acme/widget/versions',
-    // A static host that does not serve dot files is why the second is there; no client asks for it.
+    requestedUrl: 'https://testuser2697.github.io/v1/providers/acme/widget/versions',
+    // The second file exists because some static hosts do not serve dot files. No client requests it.
     files: { 'dot-well-known/terraform.json': 'read', 'well-known/terraform.json': 'never asked for' },
   },
 ] as const
@@ -50,7 +47,7 @@ const SITES = [
 const root = sharedData('vectors/static-registries/')
 
 describeVectors('real registries made of static files', () => {
-  test('the table names every file, and no other', () => {
+  test('the test table covers exactly the files of the static registries', () => {
     const files = readdirSync(root, { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => relative(fileURLToPath(root), join(entry.parentPath, entry.name)))
@@ -58,45 +55,43 @@ describeVectors('real registries made of static files', () => {
     expect(named.sort()).toEqual(files.sort())
   })
 
-  test.each(SITES)('$site: it has no list of versions, so its provider is not there', async (each) => {
-    const { site, host, below, provider, asks, files } = each
+  test.each(SITES)('the static registry $site has no version list, so its provider is not found', async (each) => {
+    const { site, host, below, provider, requestedUrl, files } = each
     const urlOf = (file: string): string =>
       file.startsWith('dot-well-known/')
         ? `https://${host}/.well-known/${file.slice('dot-well-known/'.length)}`
         : `https://${host}${below}${file}`
-    const answers = Object.keys(files).map((file) => [
+    const responses = Object.keys(files).map((file) => [
       urlOf(file),
       readFileSync(new URL(`${site}/${file}`, root), 'utf8'),
     ])
-    await using mirror = await startMirrorOver(createRecordedSite(Object.fromEntries(answers)), { hosts: [host] })
+    await using mirror = await startMirrorOver(createRecordedSite(Object.fromEntries(responses)), { hosts: [host] })
 
-    const index = await mirror.ask(`${host}/${provider}/index.json`)
-    expect([index.status, index.json.code, index.json.upstream_url]).toEqual([404, 'PROVIDER_NOT_FOUND', asks])
-    const version = await mirror.ask(`${host}/${provider}/0.1.29.json`)
+    const index = await mirror.fetchJson(`${host}/${provider}/index.json`)
+    expect([index.status, index.json.code, index.json.upstream_url]).toEqual([404, 'PROVIDER_NOT_FOUND', requestedUrl])
+    const version = await mirror.fetchJson(`${host}/${provider}/0.1.29.json`)
     expect([version.status, version.json]).toEqual([200, { archives: {} }])
     for (const [file, outcome] of Object.entries(files)) {
-      expect(mirror.asked.get(urlOf(file)), file).toBe(outcome === 'read' ? 1 : undefined)
+      expect(mirror.requestCounts.get(urlOf(file)), file).toBe(outcome === 'read' ? 1 : undefined)
     }
-    // What was asked for: the discovery document, and the list that is not there.
-    expect([...mirror.asked.keys()]).toEqual([`https://${host}/.well-known/terraform.json`, asks])
+    // The mirror requested only the discovery document and the missing list.
+    expect([...mirror.requestCounts.keys()]).toEqual([`https://${host}/.well-known/terraform.json`, requestedUrl])
   })
 
-  test('a mirror document in the place of a list of versions is refused as what it is', async () => {
+  test("a network mirror's index.json is rejected as a registry's version list", async () => {
     const index = readFileSync(new URL('azizsoule/providers/azizsoule.github.io/azizsoule/hostinger/index.json', root))
     const site = createRecordedSite({
       'https://azizsoule.github.io/.well-known/terraform.json': '{"providers.v1":"/v1/"}',
       'https://azizsoule.github.io/v1/azizsoule/hostinger/versions': { body: index },
     })
     await using mirror = await startMirrorOver(site, { hosts: ['azizsoule.github.io'] })
-    const { status, json } = await mirror.ask('azizsoule.github.io/azizsoule/hostinger/index.json')
+    const { status, json } = await mirror.fetchJson('azizsoule.github.io/azizsoule/hostinger/index.json')
     expect([status, json.code]).toEqual([502, 'UPSTREAM_INVALID'])
     expect(json.error).toContain('no array "versions"')
   })
 })
 
-/*
- * Two sites that the notes of the vectors describe but whose files are not among them: made here as they are described.
- */
+/** The notes of the vectors describe two more sites without their files. These tests recreate them. */
 
 const DIGEST = 'ab'.repeat(32)
 
@@ -107,7 +102,7 @@ function downloadDocument(base: string, platform: string, more: Record<string, u
   return JSON.stringify({ protocols: ['5.0'], os, arch, filename, shasum: DIGEST, ...urls, ...more })
 }
 
-test('t0tt1, as described: `index.json` in the place of `versions` is not found, whatever else is there', async () => {
+test('a provider is not found if its registry serves index.json instead of versions (t0tt1)', async () => {
   const host = 't0tt1.github.io'
   const base = `https://${host}/terraform-registry/providers/t0tt1/widget/`
   const site = createRecordedSite({
@@ -120,14 +115,14 @@ test('t0tt1, as described: `index.json` in the place of `versions` is not found,
     [`${base}SHA256SUMS`]: `${DIGEST}  terraform-provider-widget_1.0.0_linux_amd64.zip\n`,
   })
   await using mirror = await startMirrorOver(site, { hosts: [host] })
-  const { status, json } = await mirror.ask(`${host}/t0tt1/widget/index.json`)
+  const { status, json } = await mirror.fetchJson(`${host}/t0tt1/widget/index.json`)
   expect([status, json.code, json.upstream_url]).toEqual([404, 'PROVIDER_NOT_FOUND', `${base}versions`])
 })
 
 test.each([
   { signatures: 'required', status: 502, code: 'SIGNATURE_REQUIRED', hashes: undefined },
   { signatures: 'whenListed', status: 200, code: undefined, hashes: [`zh:${DIGEST}`] },
-])('t0tt1, with its list corrected: no key and an empty signature URL, signatures $signatures', async (expected) => {
+])('a release without a key or signature URL is handled according to signatures: $signatures', async (expected) => {
   const host = 't0tt1.github.io'
   const base = `https://${host}/providers/t0tt1/widget/`
   const site = createRecordedSite({
@@ -141,7 +136,7 @@ test.each([
   })
   const origins = { [host]: { verification: { signatures: expected.signatures } } }
   await using mirror = await startMirrorOver(site, { hosts: [host], origins })
-  const { status, json } = await mirror.ask(`${host}/t0tt1/widget/1.0.0.json`)
+  const { status, json } = await mirror.fetchJson(`${host}/t0tt1/widget/1.0.0.json`)
   expect([status, json.code, json.archives?.linux_amd64.hashes]).toEqual([
     expected.status,
     expected.code,
@@ -149,7 +144,7 @@ test.each([
   ])
 })
 
-test('cloudserviceconsulting, as described: platforms that its list forgets come with those that it names', async () => {
+test('platforms that are in SHA256SUMS but not in the version list are served (cloudserviceconsulting)', async () => {
   const host = 'registry.demothinkupc.com'
   const base = `https://${host}/v1/providers/acme/widget/`
   const platforms = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64']
@@ -166,6 +161,6 @@ test('cloudserviceconsulting, as described: platforms that its list forgets come
   })
   const origins = { [host]: { verification: { signatures: 'whenListed' } } }
   await using mirror = await startMirrorOver(site, { hosts: [host], origins })
-  const { json } = await mirror.ask(`${host}/acme/widget/1.0.0.json`)
+  const { json } = await mirror.fetchJson(`${host}/acme/widget/1.0.0.json`)
   expect(Object.keys(json.archives)).toEqual(platforms)
 })

@@ -1,8 +1,8 @@
-/** Counts of what a test saw, under names, for a table that the test prints. */
+/** Counters that a test prints as a table. */
 export class Tally {
   readonly #counts: Map<string, number>
 
-  /** `names` come first in the table, and stand in it if nothing is counted. */
+  /** `names` come first in the table, even with a count of zero. */
   constructor(names: Iterable<string> = []) {
     this.#counts = new Map(Array.from(names, (name) => [name, 0]))
   }
@@ -20,22 +20,22 @@ export class Tally {
     return Object.fromEntries(this.#counts)
   }
 
-  /** One line a count: the names given first, then others in the order of their appearance. */
+  /** One line for each counter: the given names first, then the others in order of appearance. */
   toString(): string {
     const lines = [...this.#counts].map(([name, count]) => `  ${String(count).padStart(8)}  ${name}`)
     return lines.join('\n')
   }
 }
 
-/** Runs `work` for each item, so many at a time. The first failure ends it. */
+/** Rejects on the first failure. */
 export async function forEachOf<T>(
   items: Iterable<T>,
-  atOnce: number,
+  concurrency: number,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const rest = items[Symbol.iterator]()
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     for (let next = rest.next(); !next.done; next = rest.next()) await work(next.value)
   }
-  await Promise.all(Array.from({ length: atOnce }, lane))
+  await Promise.all(Array.from({ length: concurrency }, worker))
 }

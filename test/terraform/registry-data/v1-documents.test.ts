@@ -3,30 +3,30 @@ import { describeVectors } from '../protocol/vectors.ts'
 import { filesBelow, readKeys, readProvider, readProviderData, readText } from './data-set.ts'
 import { downloadDocument, listedKey, versionsDocument } from './v1-documents.ts'
 
-const PLACE = 'v1-derived/v1/providers/'
+const DERIVED_DIRECTORY = 'v1-derived/v1/providers/'
 
-describeVectors('the test renders registry answers as the generator of registry.opentofu.org does', () => {
-  const derived = filesBelow(PLACE).map((file) => file.slice(PLACE.length))
-  test('there are answers to compare with', () => {
+describeVectors('the responses of the fake provider registry', () => {
+  const derived = filesBelow(DERIVED_DIRECTORY).map((file) => file.slice(DERIVED_DIRECTORY.length))
+  test('the data set has 8 version lists and 7 download responses to compare with', () => {
     expect(derived.filter((path) => path.endsWith('/versions'))).toHaveLength(8)
     expect(derived.filter((path) => path.includes('/download/'))).toHaveLength(7)
   })
 
-  test.each(derived)('byte for byte: %s', async (path) => {
+  test.each(derived)('the fake registry renders %s exactly as registry.opentofu.org does', async (path) => {
     const [namespace, type, version, , os, arch] = path.split('/')
     const name = `${namespace}/${type}`
     if (version === 'versions') {
-      expect(versionsDocument(readProvider(name))).toBe(readText(PLACE + path))
+      expect(versionsDocument(readProvider(name))).toBe(readText(DERIVED_DIRECTORY + path))
       return
     }
     const entry = readProvider(name).versions.find((each) => each.version === version)
     const target = entry?.targets.find((each) => each.os === os && each.arch === arch)
     if (entry === undefined || target === undefined) throw new Error(`${path} is not in the slice`)
     const keys = await Promise.all(readKeys(name).map(listedKey))
-    expect(downloadDocument(entry, target, keys)).toBe(readText(PLACE + path))
+    expect(downloadDocument(entry, target, keys)).toBe(readText(DERIVED_DIRECTORY + path))
   })
 
-  test('the form of 2026 puts `packages` where the documentation of the protocol has it', () => {
+  test("the fake registry renders `packages` as OpenTofu's protocol documentation shows it", () => {
     const [entry] = readProviderData('providers-2026-format/hashicorp-waypoint.json').versions
     const [target] = entry?.targets ?? []
     if (entry === undefined || target === undefined) throw new Error('an empty file')

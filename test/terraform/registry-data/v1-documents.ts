@@ -1,9 +1,9 @@
 import { readKey } from 'openpgp'
 import type { ProviderData, Target, VersionEntry } from './data-set.ts'
 
-/*
- * The answers of registry.opentofu.org, rendered from its data set by the rules of its generator: order of keys, two
- * spaces, `<`, `>` and `&` escaped as Go does, no final newline. `v1-documents.test.ts` holds them against
+/**
+ * Renders the responses of registry.opentofu.org from its data set, as its generator does: the same key order, two
+ * spaces, Go's escapes for `<`, `>` and `&`, and no final newline. `render-responses.test.ts` compares them with
  * `vectors/opentofu-registry/v1-derived`.
  */
 
@@ -26,8 +26,8 @@ export function versionsDocument({ versions, warnings = [] }: ProviderData): str
 }
 
 /**
- * `NAMESPACE/TYPE/VERSION/download/OS/ARCH`. No key is `null`, not an empty list. With the form of 2026, `packages`
- * has the hashes and sizes of all platforms.
+ * `NAMESPACE/TYPE/VERSION/download/OS/ARCH`. Without keys, the list is `null`. In the 2026 format, `packages` has the
+ * hashes and sizes of all platforms.
  */
 export function downloadDocument(entry: VersionEntry, target: Target, keys: readonly ListedKey[]): string {
   const { os, arch, filename, download_url, shasum } = target

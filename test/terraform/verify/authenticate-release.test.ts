@@ -69,15 +69,17 @@ function published(platform: string, fields: Partial<PublishedPlatform> = {}): P
 
 function authenticate(
   platforms: readonly PlatformClaim[],
-  claims: readonly ChecksumsClaim[] = [checksums()],
+  checksumFiles: readonly ChecksumsClaim[] = [checksums()],
   rules: Partial<VerificationRules> = {},
 ) {
   const all: VerificationRules = { signatures: 'required', expiredKeys: 'accept', everSigned: false, ...rules }
-  return authenticateRelease({ platforms, checksums: claims }, all, now)
+  return authenticateRelease({ platforms, checksums: checksumFiles }, all, now)
 }
 
-/** The one refusal of a release of which one platform is asked. */
-async function refusal(...args: Parameters<typeof authenticate>): Promise<MirrorError & { mayBeMixed: boolean }> {
+/** Authenticates a release with one platform, and returns the error that rejects it. */
+async function expectRejection(
+  ...args: Parameters<typeof authenticate>
+): Promise<MirrorError & { mayBeMixed: boolean }> {
   const { packages, refused, mayBeMixed, evidence, filenames, signed } = await authenticate(...args)
   expect(packages).toEqual([])
   expect(refused.length).toBe(1)
@@ -102,7 +104,7 @@ function hashes(...texts: string[]): PackageHash[] {
 }
 
 describe('a signed release', () => {
-  it('authenticates every platform by one verified SHA256SUMS, and keeps the bytes that prove it', async () => {
+  it('one verified SHA256SUMS authenticates every platform, and is kept with its signature', async () => {
     const release = await authenticate(PLATFORMS.map((platform) => published(platform)))
     expect(release.packages.map(({ digest }) => digest)).toEqual(PLATFORMS.map((platform) => digestOf(platform)))
     const [first] = release.packages
@@ -129,50 +131,53 @@ describe('a signed release', () => {
     })
   })
 
-  it('does not need the shasum of the document, and takes the file name from it, never from the address', async () => {
+  it("the digest is found by the metadata's file name, even without a shasum", async () => {
     const odd = Buffer.from(`${digestOf('x')}  terraform-provider-other_v1.2.0_linux_amd64.zip\n`)
-    const claim = checksums({ sums: odd, signature: await sign(odd, acme.privateKey, day(-100)) })
+    const checksumFile = checksums({ sums: odd, signature: await sign(odd, acme.privateKey, day(-100)) })
     const filename = 'terraform-provider-other_v1.2.0_linux_amd64.zip'
-    const { packages } = await authenticate([published('linux_amd64', { filename, shasum: undefined })], [claim])
+    const { packages } = await authenticate([published('linux_amd64', { filename, shasum: undefined })], [checksumFile])
     expect(packages[0]?.digest).toBe(digestOf('x'))
   })
 
-  it('judges the second of two keys, and one beside an unreadable key', async () => {
+  it('a signature is accepted if its key is listed second, or after an unreadable key', async () => {
     const two = published('linux_amd64', { signingKeys: [listed(other.publicKey), ...keys] })
     const broken = published('linux_arm64', { signingKeys: [listed('broken'), ...keys] })
     expect((await authenticate([two, broken])).packages).toHaveLength(2)
   })
 
-  it('refuses a signature by a key that is not listed, or a key that nobody can read', async () => {
+  it('a release is rejected if its signing key is unlisted or unreadable', async () => {
     const stranger = published('linux_amd64', { signingKeys: [listed(other.publicKey)] })
-    expect(await refusal([stranger])).toMatchObject({
+    expect(await expectRejection([stranger])).toMatchObject({
       code: 'SIGNATURE_INVALID',
       mayBeMixed: true,
       fields: { upstreamUrl: signatureUrl },
     })
     const broken = published('linux_amd64', { signingKeys: [listed('broken')] })
-    expect(await refusal([broken])).toMatchObject({ code: 'KEY_UNREADABLE', mayBeMixed: false })
+    expect(await expectRejection([broken])).toMatchObject({ code: 'KEY_UNREADABLE', mayBeMixed: false })
   })
 
   it.each(['required', 'whenListed'] as const)(
-    'refuses a bad signature under %s, as two generations mixed',
+    'with signatures: %s, a bad signature is rejected and marked as worth a retry',
     async (signatures) => {
       const mixed = checksums({ sums: sumsOf(PLATFORMS, 2) })
-      const error = await refusal([published('linux_amd64')], [mixed], { signatures })
+      const error = await expectRejection([published('linux_amd64')], [mixed], { signatures })
       expect(error).toMatchObject({ code: 'SIGNATURE_INVALID', mayBeMixed: true })
     },
   )
 
   it.each(['required', 'whenListed'] as const)(
-    'never falls back to less under %s if keys are listed',
+    'with signatures: %s, a release that lists keys needs both SHA256SUMS and a signature',
     async (signatures) => {
       const one = [published('linux_amd64')]
       const rules = { signatures }
       const noSums = published('linux_amd64', { checksums: undefined })
-      expect(await refusal([noSums], [], rules)).toMatchObject({ code: 'CHECKSUMS_INVALID', mayBeMixed: false })
+      expect(await expectRejection([noSums], [], rules)).toMatchObject({ code: 'CHECKSUMS_INVALID', mayBeMixed: false })
       const noSignature = checksums({ signature: undefined, signatureUrl: undefined })
-      expect(await refusal(one, [noSignature], rules)).toMatchObject({ code: 'SIGNATURE_MISSING', mayBeMixed: false })
-      expect(await refusal(one, [checksums({ signature: status(404) })], rules)).toMatchObject({
+      expect(await expectRejection(one, [noSignature], rules)).toMatchObject({
+        code: 'SIGNATURE_MISSING',
+        mayBeMixed: false,
+      })
+      expect(await expectRejection(one, [checksums({ signature: status(404) })], rules)).toMatchObject({
         code: 'SIGNATURE_MISSING',
         message: expect.stringContaining(`404 from ${signatureUrl}`),
         cause: expect.objectContaining({ code: 'UPSTREAM_STATUS' }),
@@ -180,33 +185,36 @@ describe('a signed release', () => {
     },
   )
 
-  it.each([403, 404, 410])('calls SHA256SUMS missing if the origin answers %i, and keeps the cause', async (code) => {
-    expect(await refusal([published('linux_amd64')], [checksums({ sums: status(code) })])).toMatchObject({
-      code: 'CHECKSUMS_INVALID',
-      message: expect.stringContaining(`checksums ${code} from ${sumsUrl}`),
-      fields: { upstreamUrl: sumsUrl },
-      cause: expect.objectContaining({ code: 'UPSTREAM_STATUS' }),
-    })
-  })
+  it.each([403, 404, 410])(
+    'status %i for SHA256SUMS is reported as missing checksums, with the cause',
+    async (code) => {
+      expect(await expectRejection([published('linux_amd64')], [checksums({ sums: status(code) })])).toMatchObject({
+        code: 'CHECKSUMS_INVALID',
+        message: expect.stringContaining(`checksums ${code} from ${sumsUrl}`),
+        fields: { upstreamUrl: sumsUrl },
+        cause: expect.objectContaining({ code: 'UPSTREAM_STATUS' }),
+      })
+    },
+  )
 
-  it('passes on an outage of SHA256SUMS or of the signature as what it is', async () => {
+  it('an outage while fetching SHA256SUMS or its signature is reported with the original error', async () => {
     const one = [published('linux_amd64')]
-    expect(await refusal(one, [checksums({ sums: timeout })])).toBe(timeout)
-    expect(await refusal(one, [checksums({ signature: timeout })])).toBe(timeout)
+    expect(await expectRejection(one, [checksums({ sums: timeout })])).toBe(timeout)
+    expect(await expectRejection(one, [checksums({ signature: timeout })])).toBe(timeout)
     const outage = status(503)
-    expect(await refusal(one, [checksums({ sums: outage })])).toBe(outage)
+    expect(await expectRejection(one, [checksums({ sums: outage })])).toBe(outage)
   })
 
-  it('calls an error page in place of SHA256SUMS unusable, not badly signed', async () => {
+  it('an error page in place of SHA256SUMS is reported as invalid checksums, not as a bad signature', async () => {
     const page = checksums({ sums: Buffer.from('<html>') })
-    expect(await refusal([published('linux_amd64')], [page])).toMatchObject({
+    expect(await expectRejection([published('linux_amd64')], [page])).toMatchObject({
       code: 'CHECKSUMS_INVALID',
       message: expect.stringContaining(sumsUrl),
       mayBeMixed: false,
     })
   })
 
-  it('refuses only the platform without a line', async () => {
+  it('only the platform that is missing from SHA256SUMS is rejected', async () => {
     const release = await authenticate([published('linux_amd64'), published('windows_amd64')])
     expect(release.packages).toHaveLength(1)
     expect(release.mayBeMixed).toBe(true)
@@ -220,7 +228,7 @@ describe('a signed release', () => {
     })
   })
 
-  it('refuses only the platform whose shasum is not its line, with both digests', async () => {
+  it('only the platform whose shasum differs from SHA256SUMS is rejected, with both digests', async () => {
     const wrong = published('linux_arm64', { shasum: digestOf('linux_arm64', 2) })
     const release = await authenticate([published('linux_amd64'), wrong])
     expect(release.packages).toHaveLength(1)
@@ -232,27 +240,31 @@ describe('a signed release', () => {
     expect(error?.message).toContain(actual)
   })
 
-  it('accepts a key that has expired since with a warning, and refuses it where told to', async () => {
+  it('a key that expired after signing gives a warning, or an error with expiredKeys: refuse', async () => {
     const old = await makeKey({ keyExpirationTime: 950 * 86_400 })
-    const claim = checksums({ signature: await sign(sums, old.privateKey, day(-100)) })
+    const checksumFile = checksums({ signature: await sign(sums, old.privateKey, day(-100)) })
     const one = [published('linux_amd64', { signingKeys: [listed(old.publicKey)] })]
-    const { notes, packages } = await authenticate(one, [claim])
+    const { notes, packages } = await authenticate(one, [checksumFile])
     expect(packages).toHaveLength(1)
     expect(notes).toEqual([{ level: 'warn', text: expect.stringContaining('expired') }])
-    expect(await refusal(one, [claim], { expiredKeys: 'refuse' })).toMatchObject({ code: 'SIGNATURE_INVALID' })
+    expect(await expectRejection(one, [checksumFile], { expiredKeys: 'refuse' })).toMatchObject({
+      code: 'SIGNATURE_INVALID',
+    })
   })
 
-  it('notes a weak signature once', async () => {
+  it('a weak signature is reported once for all platforms', async () => {
     const rsa = await makeKey({ type: 'rsa', rsaBits: 2048 })
-    const claim = checksums({ signature: await forge(sums, rsa.privateKey, { date: day(-100), hash: 2 }) })
+    const checksumFile = checksums({ signature: await forge(sums, rsa.privateKey, { date: day(-100), hash: 2 }) })
     const signingKeys = [listed(rsa.publicKey)]
     const two = [published('linux_amd64', { signingKeys }), published('linux_arm64', { signingKeys })]
-    expect((await authenticate(two, [claim])).notes).toEqual([{ level: 'info', text: expect.stringContaining('weak') }])
+    expect((await authenticate(two, [checksumFile])).notes).toEqual([
+      { level: 'info', text: expect.stringContaining('weak') },
+    ])
   })
 
-  it('verifies one evidence once, however many platforms and URLs lead to it', async () => {
+  it('identical checksums and signatures are verified once, however many platforms use them', async () => {
     const many = Array.from({ length: 300 }, (_, i) => published('linux_amd64', { checksums: i }))
-    const claims = many.map((_, i) => checksums({ sumsUrl: `${sumsUrl}/${i}`, sums: Buffer.from(sums) }))
+    const checksumFiles = many.map((_, i) => checksums({ sumsUrl: `${sumsUrl}/${i}`, sums: Buffer.from(sums) }))
     let reads = 0
     const counting: SigningKey = {
       document: {},
@@ -267,7 +279,7 @@ describe('a signed release', () => {
     reads = 0
     const release = await authenticate(
       many.map((one) => ({ ...one, signingKeys: [counting] })),
-      claims,
+      checksumFiles,
     )
     expect(release.packages).toHaveLength(300)
     expect(new Set(release.packages.map(({ authentication }) => authentication)).size).toBe(300)
@@ -282,18 +294,18 @@ describe('an unsigned release', () => {
   const bare = checksums({ signature: undefined, signatureUrl: undefined })
   const whenListed = { signatures: 'whenListed' } as const
 
-  it('is refused where signatures are required, and says what to configure', async () => {
-    const error = await refusal([unsigned('linux_amd64')], [bare])
+  it('an unsigned release is rejected if signatures are required, and the error names the setting', async () => {
+    const error = await expectRejection([unsigned('linux_amd64')], [bare])
     expect(error).toMatchObject({ code: 'SIGNATURE_REQUIRED', mayBeMixed: false })
     expect(error.message).toContain('verification.signatures: whenListed')
   })
 
-  it('is refused whatever the rule if the provider was signed before', async () => {
-    const error = await refusal([unsigned('linux_amd64')], [bare], { ...whenListed, everSigned: true })
+  it('an unsigned release is always rejected if the provider was signed before', async () => {
+    const error = await expectRejection([unsigned('linux_amd64')], [bare], { ...whenListed, everSigned: true })
     expect(error).toMatchObject({ code: 'SIGNATURE_REQUIRED', message: expect.stringContaining('was signed before') })
   })
 
-  it('is accepted by SHA256SUMS where allowed', async () => {
+  it('an unsigned release is accepted by its SHA256SUMS with signatures: whenListed', async () => {
     const release = await authenticate([unsigned('linux_amd64')], [bare], whenListed)
     expect(release.packages[0]).toMatchObject({
       digest: digestOf('linux_amd64'),
@@ -304,38 +316,44 @@ describe('an unsigned release', () => {
     expect([...release.evidence.values()]).toEqual([sums])
   })
 
-  it('is held to its SHA256SUMS like a signed one', async () => {
+  it('an unsigned release must match its SHA256SUMS, like a signed release', async () => {
     const missing = unsigned('windows_amd64')
     const wrong = unsigned('linux_amd64', { shasum: digestOf('linux_amd64', 2) })
     const lost = { ...bare, sums: status(404) }
     const one = [unsigned('linux_amd64')]
-    expect(await refusal([missing], [bare], whenListed)).toMatchObject({ code: 'CHECKSUM_MISSING', mayBeMixed: true })
-    expect(await refusal([wrong], [bare], whenListed)).toMatchObject({ code: 'CHECKSUM_MISMATCH', mayBeMixed: true })
-    expect(await refusal(one, [lost], whenListed)).toMatchObject({ code: 'CHECKSUMS_INVALID' })
-    expect(await refusal(one, [{ ...bare, sums: timeout }], whenListed)).toBe(timeout)
+    expect(await expectRejection([missing], [bare], whenListed)).toMatchObject({
+      code: 'CHECKSUM_MISSING',
+      mayBeMixed: true,
+    })
+    expect(await expectRejection([wrong], [bare], whenListed)).toMatchObject({
+      code: 'CHECKSUM_MISMATCH',
+      mayBeMixed: true,
+    })
+    expect(await expectRejection(one, [lost], whenListed)).toMatchObject({ code: 'CHECKSUMS_INVALID' })
+    expect(await expectRejection(one, [{ ...bare, sums: timeout }], whenListed)).toBe(timeout)
   })
 
-  it('is accepted by the shasum of the document if that names no SHA256SUMS', async () => {
+  it('an unsigned release without SHA256SUMS is accepted by the shasum in its metadata', async () => {
     const release = await authenticate([unsigned('linux_amd64', { checksums: undefined })], [], whenListed)
     expect(release.packages[0]?.authentication).toEqual({ rule: 'stated-checksum', digest: digestOf('linux_amd64') })
     expect(release).toMatchObject({ signed: false, filenames: new Map(), evidence: new Map() })
   })
 
-  it('is refused without any checksum', async () => {
+  it('an unsigned release without any checksum is rejected', async () => {
     const none = unsigned('linux_amd64', { checksums: undefined, shasum: undefined })
-    expect(await refusal([none], [], whenListed)).toMatchObject({ code: 'CHECKSUM_MISSING', mayBeMixed: false })
+    expect(await expectRejection([none], [], whenListed)).toMatchObject({ code: 'CHECKSUM_MISSING', mayBeMixed: false })
   })
 
-  it('is refused platform by platform beside signed ones of the same version', async () => {
-    const stated = unsigned('darwin_arm64', { checksums: undefined })
-    const platforms = [unsigned('linux_amd64', { checksums: 1 }), published('linux_arm64'), stated]
+  it('unsigned platforms are rejected if another platform of the version is signed', async () => {
+    const shasumOnly = unsigned('darwin_arm64', { checksums: undefined })
+    const platforms = [unsigned('linux_amd64', { checksums: 1 }), published('linux_arm64'), shasumOnly]
     const release = await authenticate(platforms, [checksums(), { ...bare, sumsUrl: `${sumsUrl}2` }], whenListed)
     expect(release.packages.map(({ published: { filename } }) => filename)).toEqual([zip('linux_arm64')])
     expect(release.refused.map(({ error }) => error.code)).toEqual(['SIGNATURE_REQUIRED', 'SIGNATURE_REQUIRED'])
     expect(release.signed).toBe(true)
   })
 
-  it('is refused if its documents contradict each other without SHA256SUMS', async () => {
+  it('unsigned platforms are rejected if their metadata gives one file two digests', async () => {
     const filename = zip('linux_amd64')
     const one = unsigned('linux_amd64', { checksums: undefined })
     const two = unsigned('linux_arm64', { checksums: undefined, filename })
@@ -347,25 +365,32 @@ describe('an unsigned release', () => {
 })
 
 describe('two SHA256SUMS of one release', () => {
-  const signedClaim = async (bytes: Buffer) =>
+  const signedChecksums = async (bytes: Buffer) =>
     checksums({ sums: bytes, signature: await sign(bytes, acme.privateKey, day(-100)) })
 
-  it('are both accepted if they agree', async () => {
-    const claims = [await signedClaim(sumsOf(PLATFORMS.slice(0, 2))), await signedClaim(sumsOf(PLATFORMS.slice(1)))]
+  it('two SHA256SUMS of one release are both accepted if they agree', async () => {
+    const checksumFiles = [
+      await signedChecksums(sumsOf(PLATFORMS.slice(0, 2))),
+      await signedChecksums(sumsOf(PLATFORMS.slice(1))),
+    ]
     const platforms = [published('linux_amd64'), published('darwin_arm64', { checksums: 1 })]
-    const release = await authenticate(platforms, claims)
+    const release = await authenticate(platforms, checksumFiles)
     expect(release.packages).toHaveLength(2)
     expect([release.filenames.size, release.evidence.size]).toEqual([3, 4])
   })
 
-  it('are both refused if they contradict each other, with all their platforms and none of their evidence', async () => {
-    const claims = [checksums(), await signedClaim(sumsOf(PLATFORMS, 2)), await signedClaim(sumsOf(['linux_386']))]
+  it('two contradicting SHA256SUMS are both discarded, and their platforms are rejected', async () => {
+    const checksumFiles = [
+      checksums(),
+      await signedChecksums(sumsOf(PLATFORMS, 2)),
+      await signedChecksums(sumsOf(['linux_386'])),
+    ]
     const platforms = [
       published('linux_amd64'),
       published('linux_arm64', { checksums: 1, shasum: undefined }),
       published('linux_386', { checksums: 2 }),
     ]
-    const release = await authenticate(platforms, claims)
+    const release = await authenticate(platforms, checksumFiles)
     expect(release.packages.map(({ published: { filename } }) => filename)).toEqual([zip('linux_386')])
     expect(release.refused.map(({ error }) => error.code)).toEqual(['CHECKSUMS_INVALID', 'CHECKSUMS_INVALID'])
     expect(release.refused[0]?.error.message).toContain(digestOf('linux_amd64', 2))
@@ -375,10 +400,10 @@ describe('two SHA256SUMS of one release', () => {
   })
 })
 
-describe('what the origin states beside the digest', () => {
+describe("the origin's unsigned hashes", () => {
   const h1 = `h1:${'A'.repeat(43)}=`
 
-  it('is kept if it agrees with the digest, or does not speak of it', async () => {
+  it('unsigned hashes are kept unless they contradict the verified digest', async () => {
     const agreeing = hashes(`zh:${digestOf('linux_amd64')}`, h1)
     const platforms = [
       published('linux_amd64', { statedHashes: agreeing }),
@@ -389,7 +414,7 @@ describe('what the origin states beside the digest', () => {
     expect(notes).toEqual([])
   })
 
-  it('is dropped as a whole and reported if it contradicts the digest (rule 11)', async () => {
+  it('all unsigned hashes are dropped with a warning if one contradicts the verified digest', async () => {
     const statedHashes = hashes(`zh:${digestOf('linux_amd64')}`, `zh:${digestOf('linux_amd64', 2)}`, h1)
     const { packages, notes, refused } = await authenticate([published('linux_amd64', { statedHashes })])
     expect(packages[0]?.statedHashes).toEqual([])
@@ -398,19 +423,19 @@ describe('what the origin states beside the digest', () => {
   })
 })
 
-describe('platforms without a document', () => {
+describe('platforms without download metadata', () => {
   const absent = { kind: 'absent', platform: parsePlatform('plan9_386'), upstreamUrl: sumsUrl, detail: 'no' } as const
   const failed = (platform: string) => ({ kind: 'failed', platform: parsePlatform(platform), error: timeout }) as const
   const lines = (...names: string[]) => Buffer.from(names.map((name) => `${digestOf(name)}  ${name}\n`).join(''))
 
-  it('are told apart: absent and unanswered', async () => {
+  it('an unpublished platform is distinguished from a platform whose request failed', async () => {
     const release = await authenticate([absent, failed('linux_386')])
     expect(release.absent).toEqual([{ platform: absent.platform, upstreamUrl: sumsUrl, detail: 'no' }])
     expect(release.unanswered).toEqual([{ platform: parsePlatform('linux_386'), error: timeout }])
     expect(release).toMatchObject({ packages: [], refused: [], signed: false, mayBeMixed: false })
   })
 
-  it('are inferred from the one line of a verified SHA256SUMS that ends in _OS_ARCH.zip', async () => {
+  it('a platform whose request failed is inferred from its _OS_ARCH.zip line in SHA256SUMS', async () => {
     const { unanswered } = await authenticate([published('linux_amd64'), failed('linux_arm64'), failed('linux_arm')])
     expect(unanswered[0]?.inferred).toMatchObject({
       filename: zip('linux_arm64'),
@@ -424,16 +449,16 @@ describe('platforms without a document', () => {
     ['two lines', lines(zip('linux_amd64'), 'a_linux_arm64.zip', 'b_linux_arm64.zip')],
     ['a name with a path', lines(zip('linux_amd64'), '../a_linux_arm64.zip')],
     ['a name with a control character', lines(zip('linux_amd64'), 'a\u0001_linux_arm64.zip')],
-  ])('are not inferred from %s', async (_, bytes) => {
-    const claim = checksums({ sums: bytes, signature: await sign(bytes, acme.privateKey, day(-100)) })
+  ])('a platform is not inferred if SHA256SUMS has %s for it', async (_, bytes) => {
+    const checksumFile = checksums({ sums: bytes, signature: await sign(bytes, acme.privateKey, day(-100)) })
     const { unanswered } = await authenticate(
       [published('linux_amd64', { shasum: undefined }), failed('linux_arm64')],
-      [claim],
+      [checksumFile],
     )
     expect(unanswered[0]).not.toHaveProperty('inferred')
   })
 
-  it('are not inferred from a SHA256SUMS that was not accepted', async () => {
+  it('a platform is not inferred from a SHA256SUMS that failed verification', async () => {
     const mixed = checksums({ sums: sumsOf(PLATFORMS, 2) })
     const { unanswered } = await authenticate([published('linux_amd64'), failed('linux_arm64')], [mixed])
     expect(unanswered[0]).not.toHaveProperty('inferred')
@@ -441,15 +466,15 @@ describe('platforms without a document', () => {
 })
 
 describe.skipIf(!hasVectors)('a real release', () => {
-  it('is authenticated: null 3.1.0 by the HashiCorp key of today', async () => {
+  it("the real null provider 3.1.0 is verified with HashiCorp's current key", async () => {
     const path = 'signatures/terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
-    const claim = checksums({ sums: readVector(path), signature: readVector(`${path}.72D7468F.sig`) })
+    const checksumFile = checksums({ sums: readVector(path), signature: readVector(`${path}.72D7468F.sig`) })
     const real = published('linux_amd64', {
       filename: 'terraform-provider-null_3.1.0_linux_amd64.zip',
       shasum: undefined,
       signingKeys: [listed(readVector('signatures/keys/hashicorp-releases-terraform-repo.asc').toString())],
     })
-    const { packages, notes } = await authenticate([real], [claim])
+    const { packages, notes } = await authenticate([real], [checksumFile])
     expect(packages[0]?.authentication).toMatchObject({ signer: { keyId: '34365D9472D7468F', keyExpired: true } })
     expect(notes).toHaveLength(1)
   })

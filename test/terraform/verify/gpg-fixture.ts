@@ -7,7 +7,7 @@ import { hasPrograms } from '../../prerequisites.ts'
 /** True if GnuPG is installed. */
 export const hasGpg = hasPrograms('gpg')
 
-/** A key ring of its own, gone when disposed of. */
+/** Disposing deletes the key ring. */
 export interface Gpg extends AsyncDisposable {
   /** The key ring, for `GNUPGHOME`. */
   readonly home: string

@@ -14,7 +14,7 @@ const run = promisify(execFile)
 const root = new URL('../../../', import.meta.url)
 
 /** A worker that counts its jobs, and does what the path says. */
-const ODD_WORKER = `
+const FAKE_WORKER = `
 import { parentPort, threadId } from 'node:worker_threads'
 import { exitWhenAsked } from ${JSON.stringify(new URL('src/base/concurrency/stoppable-thread.ts', root).href)}
 exitWhenAsked()
@@ -29,15 +29,15 @@ parentPort.on('message', async (path) => {
   parentPort.postMessage({ hashes: [], reason: path + ' ' + threadId + ' ' + running-- })
 })`
 
-async function openOddHasher(options: { jobTimeoutMs?: number; idleMs?: number } = {}) {
-  const folder = await openFolder()
-  const worker = pathToFileURL(await folder.write('odd-worker.mjs', Buffer.from(ODD_WORKER)))
+async function createHasherWithFakeWorker(options: { jobTimeoutMs?: number; idleMs?: number } = {}) {
+  const directory = await openFolder()
+  const worker = pathToFileURL(await directory.write('odd-worker.mjs', Buffer.from(FAKE_WORKER)))
   const hasher = new PackageHasher({ worker, ...options })
   return {
     hasher,
     async [Symbol.asyncDispose]() {
       await hasher[Symbol.asyncDispose]()
-      await folder[Symbol.asyncDispose]()
+      await directory[Symbol.asyncDispose]()
     },
   }
 }
@@ -47,26 +47,26 @@ function threadOf({ reason = '' }: { reason?: string }): string {
 }
 
 describe('PackageHasher', () => {
-  it('computes in its thread what the function computes, and drops only the h1 of a bad zip', async () => {
-    await using folder = await openFolder()
+  it('computes the same hashes as hashPackageZip, and a bad zip does not affect other jobs', async () => {
+    await using directory = await openFolder()
     await using hasher = new PackageHasher()
-    const good = await folder.write(
+    const good = await directory.write(
       'good.zip',
       await makeZip([
         ['dir/', ''],
         ['dir/file', 'content'],
       ]),
     )
-    const bad = await folder.write('bad.zip', Buffer.from('bad'))
+    const bad = await directory.write('bad.zip', Buffer.from('bad'))
     const outcomes = await Promise.all([hasher.hash(good), hasher.hash(bad), hasher.hash(good)])
     expect(outcomes).toEqual([await hashPackageZip(good), await hashPackageZip(bad), await hashPackageZip(good)])
     expect(outcomes[0]?.hashes).toHaveLength(2)
     expect(outcomes[1]?.hashes).toEqual([])
   })
 
-  it('works on one job at a time, in order, in one thread', async () => {
-    await using odd = await openOddHasher()
-    const outcomes = await Promise.all(['a', 'b', 'c', 'd'].map((path) => odd.hasher.hash(path)))
+  it('hashes one zip at a time, in order, in one thread', async () => {
+    await using fake = await createHasherWithFakeWorker()
+    const outcomes = await Promise.all(['a', 'b', 'c', 'd'].map((path) => fake.hasher.hash(path)))
     expect(outcomes.map(({ reason }) => reason?.replace(/ \d+ /, ' '))).toEqual(['a 1', 'b 1', 'c 1', 'd 1'])
     expect(new Set(outcomes.map(threadOf)).size).toBe(1)
   })
@@ -76,39 +76,39 @@ describe('PackageHasher', () => {
     ['exit', 'code 7'],
     ['grow', 'memory'],
   ])('loses only the job in which the worker crashes: %s', async (how, reason) => {
-    await using odd = await openOddHasher()
-    const [before, crashed, after] = await Promise.all(['a', how, 'b'].map((path) => odd.hasher.hash(path)))
+    await using fake = await createHasherWithFakeWorker()
+    const [before, crashed, after] = await Promise.all(['a', how, 'b'].map((path) => fake.hasher.hash(path)))
     expect(before?.reason).toMatch(/^a /)
     expect(crashed).toEqual({ hashes: [], reason: expect.stringContaining(reason) })
     expect(after?.reason).toMatch(/^b \d+ 1$/)
   })
 
-  it('ends a job that takes too long, and goes on with a new worker', async () => {
-    await using odd = await openOddHasher({ jobTimeoutMs: 1000 })
-    const hung = await odd.hasher.hash('hang')
+  it('aborts a hashing job that times out, and continues with a new worker', async () => {
+    await using fake = await createHasherWithFakeWorker({ jobTimeoutMs: 1000 })
+    const hung = await fake.hasher.hash('hang')
     expect(hung).toEqual({ hashes: [], reason: expect.stringContaining('longer than 1000 ms') })
     // On a busy machine, a new worker may take longer than that to start.
-    await expect.poll(async () => (await odd.hasher.hash('a')).reason).toMatch(/^a /)
+    await expect.poll(async () => (await fake.hasher.hash('a')).reason).toMatch(/^a /)
   })
 
   it('ends an idle worker and starts a new one when needed', async () => {
-    await using odd = await openOddHasher({ idleMs: 1 })
-    const first = await odd.hasher.hash('a')
-    await expect.poll(async () => threadOf(await odd.hasher.hash('b')), { interval: 20 }).not.toBe(threadOf(first))
+    await using fake = await createHasherWithFakeWorker({ idleMs: 1 })
+    const first = await fake.hasher.hash('a')
+    await expect.poll(async () => threadOf(await fake.hasher.hash('b')), { interval: 20 }).not.toBe(threadOf(first))
   })
 
-  it('ends waiting jobs when it is closed, and takes no more', async () => {
-    const odd = await openOddHasher()
-    const jobs = ['hang', 'a'].map((path) => odd.hasher.hash(path))
-    await odd[Symbol.asyncDispose]()
+  it('ends queued and later jobs without hashes once the hasher is closed', async () => {
+    const fake = await createHasherWithFakeWorker()
+    const jobs = ['hang', 'a'].map((path) => fake.hasher.hash(path))
+    await fake[Symbol.asyncDispose]()
     const closed = { hashes: [], reason: 'the hasher is closed' }
     expect(await Promise.all(jobs)).toEqual([closed, closed])
-    expect(await odd.hasher.hash('b')).toEqual(closed)
+    expect(await fake.hasher.hash('b')).toEqual(closed)
   })
 
-  it('never keeps the process alive', async () => {
-    await using folder = await openFolder()
-    const zip = await folder.write('good.zip', await makeZip([['file', 'content']]))
+  it('does not keep the process alive with its worker thread', async () => {
+    await using directory = await openFolder()
+    const zip = await directory.write('good.zip', await makeZip([['file', 'content']]))
     const script = `
       import { PackageHasher } from ${JSON.stringify(new URL('src/terraform/verify/h1-worker.ts', root).href)}
       const hasher = new PackageHasher()
@@ -116,15 +116,15 @@ describe('PackageHasher', () => {
       const { hashes } = await hasher.hash(${JSON.stringify(zip)})
       clearInterval(wait)
       console.log(hashes.length)`
-    const path = await folder.write('script.mjs', Buffer.from(script))
+    const path = await directory.write('script.mjs', Buffer.from(script))
     const { stdout, stderr } = await run(process.execPath, [path], { timeout: 20_000 })
     expect({ stdout, stderr }).toEqual({ stdout: '1\n', stderr: '' })
   })
 
   it('finds its worker in a build of plain JavaScript', async () => {
-    await using folder = await openFolder()
-    const zip = await folder.write('good.zip', await makeZip([['file', 'content']]))
-    await symlink(fileURLToPath(new URL('node_modules', root)), join(folder.path, 'node_modules'))
+    await using directory = await openFolder()
+    const zip = await directory.write('good.zip', await makeZip([['file', 'content']]))
+    await symlink(fileURLToPath(new URL('node_modules', root)), join(directory.path, 'node_modules'))
     for (const name of [
       'terraform/verify/h1-worker',
       'terraform/verify/hidden-entries',
@@ -138,38 +138,35 @@ describe('PackageHasher', () => {
     ]) {
       const source = await readFile(new URL(`src/${name}.ts`, root), 'utf8')
       const built = stripTypeScriptTypes(source).replace(/(from '\.[^']*)\.ts'/g, "$1.js'")
-      await mkdir(dirname(join(folder.path, name)), { recursive: true })
-      await folder.write(`${name}.js`, Buffer.from(built))
+      await mkdir(dirname(join(directory.path, name)), { recursive: true })
+      await directory.write(`${name}.js`, Buffer.from(built))
     }
-    await folder.write('package.json', Buffer.from('{ "type": "module" }'))
+    await directory.write('package.json', Buffer.from('{ "type": "module" }'))
     const script = `
       import { PackageHasher } from './terraform/verify/h1-worker.js'
       const wait = setInterval(() => {}, 1000)
       console.log(JSON.stringify(await new PackageHasher().hash(${JSON.stringify(zip)})))
       clearInterval(wait)`
-    const path = await folder.write('script.js', Buffer.from(script))
+    const path = await directory.write('script.js', Buffer.from(script))
     const { stdout } = await run(process.execPath, [path], { timeout: 20_000 })
     expect(JSON.parse(stdout)).toEqual(await hashPackageZip(zip))
   })
 })
 
-/** Of every thread of this process, as Linux tells it (proc_pid_stat(5)). */
-async function nicenesses(): Promise<number[]> {
+/** For every thread of this process. See proc_pid_stat(5). */
+async function readThreadNiceValues(): Promise<number[]> {
   const threads = await readdir('/proc/self/task')
   const stats = await Promise.all(threads.map((thread) => readFile(`/proc/self/task/${thread}/stat`, 'latin1')))
   return stats.map((stat) => Number(stat.slice(stat.lastIndexOf(')')).split(' ')[17]))
 }
 
-it.runIf(process.platform === 'linux')(
-  'hashes with a lower priority than requests, and slows no other thread',
-  async () => {
-    await using folder = await openFolder()
-    await using hasher = new PackageHasher()
-    const path = await folder.write('good.zip', await makeZip([['file', 'content']]))
-    const before = await nicenesses()
-    await hasher.hash(path)
-    const usual = getPriority()
-    const after = await nicenesses()
-    expect(after.filter((each) => each > usual).length).toBe(before.filter((each) => each > usual).length + 1)
-  },
-)
+it.runIf(process.platform === 'linux')('only the hashing thread runs with a lowered CPU priority', async () => {
+  await using directory = await openFolder()
+  await using hasher = new PackageHasher()
+  const path = await directory.write('good.zip', await makeZip([['file', 'content']]))
+  const before = await readThreadNiceValues()
+  await hasher.hash(path)
+  const usual = getPriority()
+  const after = await readThreadNiceValues()
+  expect(after.filter((each) => each > usual).length).toBe(before.filter((each) => each > usual).length + 1)
+})

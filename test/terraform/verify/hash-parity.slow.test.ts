@@ -22,7 +22,7 @@ const real = (hasVectors ? REAL : []).map((type): PackedProvider => {
 })
 const many: PackedProvider = { ...makeManyFiles(), type: ODD_TYPE }
 const quick = [...odd, ...real]
-// The client takes most of a minute for it: in `npm run test:large`.
+// The client needs almost a minute for `many`, so it runs only in `npm run test:large`.
 const cases = process.env.HEAVY === undefined ? quick : [...quick, many]
 
 function sourceOf(each: PackedProvider): string {
@@ -30,52 +30,54 @@ function sourceOf(each: PackedProvider): string {
 }
 
 function titleOf({ client, name, noHash }: OddZip): string {
-  if (client === 'refuses') return `a zip with ${name}: the client refuses it`
-  return `a zip with ${name}: ${noHash === undefined ? 'we compute the h1 of the client' : 'we give no h1, and say why'}`
+  if (client === 'refuses') return `terraform rejects a zip with ${name}`
+  return `a zip with ${name} ${noHash === undefined ? 'gets the same h1 hash as in terraform' : 'gets no h1 hash, with a reason'}`
 }
 
-describe.skipIf(terraformAvailable() === undefined)('the h1 of the real terraform for', () => {
+describe.skipIf(terraformAvailable() === undefined)('h1 hashes compared with the real terraform', () => {
   const hasher = new PackageHasher()
-  let folder: Folder
-  let verdicts: string
+  let directory: Folder
+  let initOutput: string
   let lock: string
 
-  /** Providers that come from the packed zips of the folder. */
+  /** A workspace that installs these providers from the zips in the directory. */
   function workspaceFor(providers: readonly PackedProvider[]): Promise<Workspace> {
     return createWorkspace({
       providers: Object.fromEntries(providers.map((each, i) => [`provider-${i}`, { source: sourceOf(each) }])),
-      cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(folder.path)}\n  }\n}\n`,
+      cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(directory.path)}\n  }\n}\n`,
     })
   }
 
   function pathOf(each: PackedProvider): string {
-    return join(folder.path, sourceOf(each), `terraform-provider-${each.type}_1.0.0_${CURRENT_PLATFORM}.zip`)
+    return join(directory.path, sourceOf(each), `terraform-provider-${each.type}_1.0.0_${CURRENT_PLATFORM}.zip`)
   }
 
   beforeAll(async () => {
-    folder = await openFolder()
+    directory = await openFolder()
     for (const each of cases) {
       await mkdir(dirname(pathOf(each)), { recursive: true })
       await writeFile(pathOf(each), each.bytes)
     }
-    // `init` goes on behind a package that it refuses; `providers lock` has a lock file only if it refuses none.
+    // `init` continues after a rejected package, but `providers lock` writes a lock file only if it rejects none.
     await using all = await workspaceFor(quick)
-    verdicts = (await all.run(['init'])).output
+    initOutput = (await all.run(['init'])).output
     await using locked = await workspaceFor(cases.filter(({ client }) => client === 'unpacks'))
-    const run = await locked.run(['providers', 'lock', `-fs-mirror=${folder.path}`], { timeoutMs: 280_000 })
-    expect(run.code, verdicts + run.output).toBe(0)
+    const run = await locked.run(['providers', 'lock', `-fs-mirror=${directory.path}`], { timeoutMs: 280_000 })
+    expect(run.code, initOutput + run.output).toBe(0)
     lock = await locked.lockFile()
   }, 300_000)
 
   afterAll(async () => {
     await hasher[Symbol.asyncDispose]()
-    await folder?.[Symbol.asyncDispose]()
+    await directory?.[Symbol.asyncDispose]()
   })
 
   it.each(cases.map((each) => [titleOf(each), each] as const))(
     '%s',
     async (_, each) => {
-      expect(verdicts.includes(`Error while installing ${sourceOf(each)} `), verdicts).toBe(each.client === 'refuses')
+      expect(initOutput.includes(`Error while installing ${sourceOf(each)} `), initOutput).toBe(
+        each.client === 'refuses',
+      )
       const { hashes, reason } = await hasher.hash(pathOf(each))
       if (each.noHash !== undefined) {
         expect({ hashes, reason }).toEqual({ hashes: [], reason: expect.stringContaining(`no h1: `) })
@@ -87,7 +89,7 @@ describe.skipIf(terraformAvailable() === undefined)('the h1 of the real terrafor
         expect(hashes.at(-1)).toBe(h1)
       }
     },
-    // Hashing gives way to everything else on the machine.
+    // Hashing runs with a low CPU priority.
     600_000,
   )
 })

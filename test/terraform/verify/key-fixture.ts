@@ -1,11 +1,11 @@
 import * as openpgp from 'openpgp'
 import type { SigningKey } from '../../../src/terraform/protocol/release-claim.ts'
 
-/** Whole seconds, which is all that OpenPGP keeps. All made cases are dated from here. */
+/** In whole seconds, which is OpenPGP's precision. All generated keys and signatures are dated relative to it. */
 export const now = new Date('2026-11-30T12:00:00Z')
 const DAY_MS = 86_400_000
 
-/** `days` before (negative) or after `now`. */
+/** `days` is negative for the past. */
 export function day(days: number): Date {
   return new Date(now.getTime() + days * DAY_MS)
 }
@@ -16,7 +16,7 @@ export interface MadeKey {
   readonly revocationCertificate: string
 }
 
-/** An Ed25519 key (or as told), made 1000 days ago, without end. */
+/** By default, an Ed25519 key that was created 1000 days ago and never expires. */
 export async function makeKey(options: Partial<openpgp.KeyOptions> = {}): Promise<MadeKey> {
   return openpgp.generateKey({
     type: 'ecc',
@@ -28,7 +28,7 @@ export async function makeKey(options: Partial<openpgp.KeyOptions> = {}): Promis
   })
 }
 
-/** The entry of a download document for this key. */
+/** The key as download metadata lists it. */
 export function listed(key: openpgp.Key | string): SigningKey {
   const asciiArmor = typeof key === 'string' ? key : key.armor()
   return { asciiArmor, document: { ascii_armor: asciiArmor } }
@@ -45,7 +45,6 @@ export async function sign(
   return openpgp.sign({ message, signingKeys: privateKey, detached: true, date, config, format: 'binary' })
 }
 
-/** How `forge` makes a signature. */
 export interface ForgeOptions {
   readonly date: Date
   readonly hash?: openpgp.enums.hash
@@ -53,7 +52,7 @@ export interface ForgeOptions {
   readonly lifeSeconds?: number
 }
 
-/** A signature by the primary key with none of the checks that an honest signer makes first. */
+/** Signs with the primary key, without the library's checks of key validity and algorithms. */
 export async function forge(
   data: Uint8Array,
   privateKey: openpgp.PrivateKey,

@@ -2,20 +2,19 @@ import { crc32 } from 'node:zlib'
 import { storedZip } from './stored-zip.ts'
 import { makeZip, patch } from './zip-fixture.ts'
 
-/** A provider package that is not as usual. Each holds the program that a client looks for. */
+/** An unusual provider package, with the executable that a client looks for. */
 export interface OddZip {
   /** What is odd about it. */
   readonly name: string
   readonly bytes: Buffer
   /** Whether the real client unpacks it. */
   readonly client: 'unpacks' | 'refuses'
-  /** Why we give no `h1:` for it; by default we do. */
+  /** Set if the mirror computes no `h1:`. Part of the reason. */
   readonly noHash?: string
-  /** Why it is not let in unsigned; by default it is. */
+  /** Set if the mirror rejects the zip when it is unsigned. Part of the reason. */
   readonly unsafe?: string
 }
 
-/** The type of the provider that all of them are packages of. */
 export const ODD_TYPE = 'odd'
 
 const PROGRAM = ['terraform-provider-odd_v1.0.0', '#!/bin/sh\nexit 1\n'] as const
@@ -25,7 +24,7 @@ const CENTRAL_HEADER_BYTES = 46
 const END_BYTES = 22
 const TEXT = 'compressible '.repeat(1000)
 
-/** Packages that clients unpack and that are fine with us too. */
+/** Packages that both clients and the mirror accept. */
 async function harmlessZips(): Promise<OddZip[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
   const withDirectories = [PROGRAM, ['a/', ''], ['a/b', '1'], ['empty/', '']] as const
@@ -42,21 +41,21 @@ async function harmlessZips(): Promise<OddZip[]> {
   return zips.map(([name, bytes]) => ({ name, bytes, client: 'unpacks' }))
 }
 
-/** Contents that are not what the zip states: every client finds that out, so it does no harm. */
+/** Contents that contradict the zip's headers. Every client detects that, so they are harmless. */
 async function contradictoryZips(): Promise<OddZip[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
   const large = await makeZip([PROGRAM, ['file', TEXT]])
   const zips: [string, Buffer, string][] = [
     ['a wrong CRC-32', patch(file, uint32(crc32('content')), Buffer.alloc(4, 1)), 'CRC-32'],
     ['changed contents', patch(file, Buffer.from('content'), Buffer.from('cOntent')), 'CRC-32'],
-    ['more contents than stated', patch(large, uint32(TEXT.length), uint32(100)), 'more contents'],
-    ['less contents than stated', patch(large, uint32(TEXT.length), uint32(20_000)), 'less contents'],
+    ['more data than declared', patch(large, uint32(TEXT.length), uint32(100)), 'more contents'],
+    ['less data than declared', patch(large, uint32(TEXT.length), uint32(20_000)), 'less contents'],
     ['an unknown compression', withField(file, { at: 10, value: 12 }), 'method 12'],
   ]
   return zips.map(([name, bytes, noHash]) => ({ name, bytes, client: 'refuses', noHash }))
 }
 
-/** Names and kinds of entries that an unpacking program may be led astray by. */
+/** Entry names and types that can mislead an unpacker. */
 async function dangerousZips(): Promise<OddZip[]> {
   const file = await makeZip([PROGRAM, ['file', 'content']], { compress: false })
   const named = (name: string) => patch(file, Buffer.from('file'), Buffer.from(name))
@@ -67,29 +66,40 @@ async function dangerousZips(): Promise<OddZip[]> {
   const programs = Array.from({ length: 5 }, (_, i) => [`terraform-provider-odd_${i}`, TEXT] as const)
   const gigabytes = withSizes(await makeZip(programs), 0xfffffff0)
   const unpacked = { client: 'unpacks' } as const
-  const refused = { client: 'refuses' } as const
+  const rejected = { client: 'refuses' } as const
   return [
     { name: 'duplicate names', bytes: twice, ...unpacked, noHash: 'duplicate', unsafe: 'two entries have one name' },
     { name: 'a name with a backslash', bytes: named('f\\le'), ...unpacked, unsafe: 'backslashes' },
-    { name: 'a name with a newline', bytes: named('f\nle'), ...refused, noHash: 'newline', unsafe: 'control char' },
+    { name: 'a name with a newline', bytes: named('f\nle'), ...rejected, noHash: 'newline', unsafe: 'control char' },
     { name: 'an absolute name', bytes: named('/ile'), ...unpacked, noHash: 'not clean', unsafe: 'absolute path' },
     { name: 'a name with a dot', bytes: named('./le'), ...unpacked, noHash: 'not clean' },
     { name: 'a name with a drive', bytes: named('C:le'), ...unpacked, unsafe: 'absolute path' },
     {
-      name: 'a name that leaves the folder',
+      name: 'a name that leaves the directory',
       bytes: named('../e'),
-      ...refused,
+      ...rejected,
       unsafe: 'has a path outside the directory',
     },
     { name: 'a symbolic link', bytes: link, ...unpacked, unsafe: 'link' },
     { name: 'a set encryption flag', bytes: flagged, ...unpacked, noHash: 'encrypted', unsafe: 'encrypted' },
-    { name: 'an encrypted entry', bytes: garbled(flagged), ...refused, noHash: 'encrypted', unsafe: 'encrypted' },
-    { name: 'entries that share their bytes', bytes: shared(stored, 50), ...unpacked, unsafe: 'overlap' },
-    { name: 'twenty stated gigabytes', bytes: gigabytes, ...refused, noHash: 'less contents', unsafe: 'more than 16' },
+    { name: 'an encrypted entry', bytes: garbled(flagged), ...rejected, noHash: 'encrypted', unsafe: 'encrypted' },
+    {
+      name: 'entries that share their bytes',
+      bytes: withOverlappingEntries(stored, 50),
+      ...unpacked,
+      unsafe: 'overlap',
+    },
+    {
+      name: 'a declared size of 20 GB',
+      bytes: gigabytes,
+      ...rejected,
+      noHash: 'less contents',
+      unsafe: 'more than 16',
+    },
   ]
 }
 
-/** What is no zip, or not only a zip. */
+/** Files that are not zips, or have extra data. */
 async function brokenZips(): Promise<OddZip[]> {
   const plain = await makeZip([PROGRAM])
   const unreadable = { noHash: '', unsafe: 'not a readable zip' }
@@ -97,26 +107,26 @@ async function brokenZips(): Promise<OddZip[]> {
   const prefixed = Buffer.concat([Buffer.from('#!/bin/sh\n'), plain])
   const followed = Buffer.concat([plain, Buffer.from('more')])
   return [
-    { name: 'something before it', bytes: prefixed, client: 'unpacks', ...unreadable },
-    { name: 'something behind it', bytes: followed, client: 'unpacks', ...unreadable },
-    { name: 'a missing end', bytes: plain.subarray(0, -10), client: 'refuses', ...unreadable },
+    { name: 'leading data', bytes: prefixed, client: 'unpacks', ...unreadable },
+    { name: 'trailing data', bytes: followed, client: 'unpacks', ...unreadable },
+    { name: 'a truncated end record', bytes: plain.subarray(0, -10), client: 'refuses', ...unreadable },
     { name: 'a web page in its place', bytes: page, client: 'refuses', ...unreadable },
     { name: 'no entries', bytes: await makeZip([]), client: 'refuses', unsafe: 'empty' },
   ]
 }
 
-/** All but those that are large. */
+/** Excludes the large zips. */
 export async function makeOddZips(): Promise<OddZip[]> {
   const groups = [harmlessZips(), contradictoryZips(), dangerousZips(), brokenZips()]
   return (await Promise.all(groups)).flat()
 }
 
-/** Seventy thousand small files, honestly packed. */
+/** A valid zip with 70,000 small files. */
 export function makeManyFiles(): OddZip {
   return { name: '70,000 entries', bytes: storedZip([PROGRAM, ...smallFiles(70_000)]), client: 'unpacks' }
 }
 
-/** 65,537 entries, of which the zip states one; Terraform 1.11.4 unpacks them all. */
+/** Has 65,537 entries, but declares one. Terraform 1.11.4 unpacks them all. */
 export function makeHiddenEntries(): Buffer {
   return storedZip([PROGRAM, ...smallFiles(65_536)], 1)
 }
@@ -125,7 +135,7 @@ export function smallFiles(count: number): (readonly [name: string, content: str
   return Array.from({ length: count }, (_, i) => [`schemas/${i}.json`, `{"${i}":0}`])
 }
 
-/** Every entry states to unpack to this size. */
+/** Sets the uncompressed size that every entry declares. */
 export function withSizes(zip: Buffer, size: number): Buffer {
   const copy = Buffer.from(zip)
   for (let at = copy.indexOf(CENTRAL_HEADER); at >= 0; at = copy.indexOf(CENTRAL_HEADER, at + 1)) {
@@ -134,8 +144,8 @@ export function withSizes(zip: Buffer, size: number): Buffer {
   return copy
 }
 
-/** The contents of the one file of `zip`, under so many names. */
-function shared(zip: Buffer, count: number): Buffer {
+/** Lists the only file of `zip` under `count` names. */
+function withOverlappingEntries(zip: Buffer, count: number): Buffer {
   const start = zip.indexOf(CENTRAL_HEADER)
   const header = zip.subarray(start, -END_BYTES)
   const headers = Array.from({ length: count }, (_, i) => {
@@ -151,7 +161,7 @@ function shared(zip: Buffer, count: number): Buffer {
   return Buffer.concat([zip.subarray(0, start), directory, end])
 }
 
-/** The first contents made unreadable. */
+/** Corrupts the contents of the first entry. */
 function garbled(zip: Buffer): Buffer {
   const copy = Buffer.from(zip)
   copy.fill(0x55, LOCAL_HEADER_BYTES + PROGRAM[0].length, LOCAL_HEADER_BYTES + PROGRAM[0].length + 10)

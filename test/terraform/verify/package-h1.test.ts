@@ -25,7 +25,7 @@ function sha256(text: string): string {
   return createHash('sha256').update(text).digest('hex')
 }
 
-/** Go's dirhash, written down once more in the plainest way. */
+/** A minimal reimplementation of Go's dirhash. */
 function h1(list: readonly Entry[]): string {
   const lines = list.map(([name, content]) => [Buffer.from(name), `${sha256(content)}  ${name}\n`] as const)
   lines.sort(([a], [b]) => Buffer.compare(a, b))
@@ -35,8 +35,8 @@ function h1(list: readonly Entry[]): string {
 }
 
 async function hash(zip: Buffer, limits?: Parameters<typeof hashPackageZip>[1]): Promise<PackageHashes> {
-  await using folder = await openFolder()
-  return await hashPackageZip(await folder.write('package.zip', zip), limits)
+  await using directory = await openFolder()
+  return await hashPackageZip(await directory.write('package.zip', zip), limits)
 }
 
 const crc = Buffer.alloc(4)
@@ -62,11 +62,11 @@ const field = (zip: Buffer, { at, value }: { at: number; value: number }) => {
 }
 
 describe('hashPackageZip', () => {
-  it('gives one h1 for a zip of files only', async () => {
+  it('gives one h1 hash for a zip without directory entries', async () => {
     expect(await hash(await makeZip(files))).toEqual({ hashes: [h1(files)] })
   })
 
-  it('gives two h1 for a zip with directory entries: every entry first, then files only', async () => {
+  it('gives two h1 hashes for a zip with directory entries: over all entries, then over files', async () => {
     expect(await hash(await makeZip(entries))).toEqual({ hashes: [h1(entries), h1(files)] })
   })
 
@@ -78,22 +78,22 @@ describe('hashPackageZip', () => {
     expect(await hash(await makeZip(files, { forceZip64Format: true }))).toEqual(expected)
   })
 
-  it('is right for contents of all sizes, also of whole pieces of the inflater, and of many', async () => {
-    const piece = 96 * 1024
-    const noise = createHash('shake256', { outputLength: 20 * piece })
+  it("computes the right h1 hash for file sizes around the inflater's chunk size", async () => {
+    const chunk = 96 * 1024
+    const noise = createHash('shake256', { outputLength: 20 * chunk })
       .update('noise')
       .digest()
       .toString('latin1')
-    const sizes = [1, piece - 1, piece, piece + 1, 2 * piece, 3 * piece, 20 * piece]
+    const sizes = [1, chunk - 1, chunk, chunk + 1, 2 * chunk, 3 * chunk, 20 * chunk]
     const contents = sizes.flatMap((bytes): Entry[] => [
       [`plain-${bytes}`, 'x'.repeat(bytes)],
-      // Not a letter above 0x7f, which would be two bytes.
+      // No characters above 0x7f, which would take two bytes.
       [`noise-${bytes}`, noise.slice(0, bytes).replaceAll(/[^\0-\x7f]/g, '?')],
     ])
     expect(await hash(await makeZip(contents))).toEqual({ hashes: [h1(contents)] })
   })
 
-  it('hashes the raw bytes of a name', async () => {
+  it('hashes the raw bytes of entry names, without decoding them', async () => {
     const zip = patch(await makeZip([['aXb.txt', '1']]), Buffer.from('aXb'), Buffer.from('a\\b'))
     expect(await hash(zip)).toEqual({ hashes: [h1([['a\\b.txt', '1']])] })
     const latin1 = patch(await makeZip([['aXb.txt', '1']]), Buffer.from('aXb'), Buffer.from([0x61, 0xe9, 0x62]))
@@ -112,17 +112,17 @@ describe('hashPackageZip', () => {
     ['a directory with contents', patch(stored, Buffer.from('file'), Buffer.from('fil/')), 'directory with contents'],
     ['an encrypted entry', field(one, { at: 8, value: 1 }), 'encrypted'],
     ['a truncated file', one.subarray(0, one.length - 10), 'truncated'],
-    ['a torn middle', Buffer.concat([large.subarray(0, 40), large.subarray(60)]), ''],
-    ['bytes that are no zip', Buffer.from('<html>'.repeat(100)), 'not a zip'],
+    ['a zip with bytes missing in the middle', Buffer.concat([large.subarray(0, 40), large.subarray(60)]), ''],
+    ['a file that is not a zip', Buffer.from('<html>'.repeat(100)), 'not a zip'],
     ['an empty file', Buffer.alloc(0), ''],
-  ])('has no h1 and a reason for %s', async (_, zip, reason) => {
+  ])('returns a reason instead of an h1 hash for %s', async (_, zip, reason) => {
     const outcome = await hash(zip)
     expect(outcome.hashes).toEqual([])
     expect(outcome.reason).toMatch(/^no h1: ./)
     expect(outcome.reason).toContain(reason)
   })
 
-  it('has no h1 for a file that is not there', async () => {
+  it('returns no h1 hash for a missing file', async () => {
     expect(await hashPackageZip('/nowhere/x.zip')).toEqual({ hashes: [], reason: expect.stringContaining('ENOENT') })
   })
 
@@ -130,14 +130,14 @@ describe('hashPackageZip', () => {
     ['entries', { maxEntries: 1 }],
     ['names', { maxNameBytes: 10 }],
     ['contents', { maxBytes: 1000 }],
-  ])('stops at the limit of %s', async (_, limit) => {
+  ])('returns no h1 hash for a zip that exceeds the limit on %s', async (_, limit) => {
     const limits = { maxEntries: 100, maxNameBytes: 1000, maxBytes: 1_000_000, ...limit }
     const outcome = await hash(await makeZip(entries), limits)
     expect(outcome).toEqual({ hashes: [], reason: expect.stringContaining('more than') })
   })
 })
 
-const Golden = z.object({
+const goldenSchema = z.object({
   zips_computed_here: z.array(z.object({ file: z.string(), h1_files_only: z.string(), h1_every_entry: z.string() })),
   provider_zips_checked_with_terraform_1_11_4: z.array(
     z.object({
@@ -150,7 +150,9 @@ const Golden = z.object({
 })
 
 describe.skipIf(!hasVectors)('golden h1 values', () => {
-  const golden = hasVectors ? Golden.parse(JSON.parse(readVector('golden/h1-vectors.json').toString())) : undefined
+  const golden = hasVectors
+    ? goldenSchema.parse(JSON.parse(readVector('golden/h1-vectors.json').toString()))
+    : undefined
   const zips = [
     ...(golden?.zips_computed_here ?? []).map((zip) => [zip.file, zip.h1_every_entry, zip.h1_files_only] as const),
     ...(golden?.provider_zips_checked_with_terraform_1_11_4 ?? []).map(
@@ -163,17 +165,17 @@ describe.skipIf(!hasVectors)('golden h1 values', () => {
     ),
   ]
 
-  it('covers every zip of the vectors', () => {
+  it('the golden file has h1 hashes for 12 zips', () => {
     expect(zips).toHaveLength(12)
   })
 
-  it.each(zips)('equals the values of %s', async (file, everyEntry, filesOnly) => {
+  it.each(zips)('the h1 hashes of %s equal the golden values', async (file, everyEntry, filesOnly) => {
     const outcome = await hashPackageZip(fileURLToPath(vector(file)))
     expect(outcome).toEqual({ hashes: [...new Set([everyEntry, filesOnly])] })
   })
 
   it.each((golden?.directories ?? []).map(({ dir, h1 }) => [dir, h1] as const))(
-    'equals the value of the unpacked %s',
+    'a zip of the directory %s has its golden h1 hash',
     async (dir, expected) => {
       const name = dir.includes('null') ? 'terraform-provider-null' : 'terraform-provider-template_v2.1.0_x4'
       const content = readVector(`${dir}/${name}`).toString()

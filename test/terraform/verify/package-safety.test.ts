@@ -12,52 +12,55 @@ const zips = await makeOddZips()
 const safe = zips.filter(({ unsafe }) => unsafe === undefined)
 const unsafe = zips.filter((zip) => zip.unsafe !== undefined)
 
-async function judge(bytes: Buffer): Promise<string | undefined> {
-  await using folder = await openFolder()
-  return await findUnsafety(await folder.write('package.zip', bytes))
+async function checkZip(bytes: Buffer): Promise<string | undefined> {
+  await using directory = await openFolder()
+  return await findUnsafety(await directory.write('package.zip', bytes))
 }
 
-describe('a package that nobody signed', () => {
-  it('is not called unsafe because the disk fails', async () => {
-    await using folder = await openFolder()
-    await expect(findUnsafety(`${folder.path}/missing.zip`)).rejects.toMatchObject({ code: 'ENOENT' })
+describe('the safety check for unsigned packages', () => {
+  it('a disk error is thrown instead of marking the zip as unsafe', async () => {
+    await using directory = await openFolder()
+    await expect(findUnsafety(`${directory.path}/missing.zip`)).rejects.toMatchObject({ code: 'ENOENT' })
   })
 
-  it.each(unsafe)('is not safe with $name', async ({ bytes, unsafe }) => {
-    expect(await judge(bytes)).toContain(unsafe)
+  it.each(unsafe)('an unsigned zip with $name is rejected as unsafe', async ({ bytes, unsafe }) => {
+    expect(await checkZip(bytes)).toContain(unsafe)
   })
 
-  it.each(safe)('is safe with $name', async ({ bytes }) => {
-    expect(await judge(bytes)).toBeUndefined()
+  it.each(safe)('an unsigned zip with $name passes the safety check', async ({ bytes }) => {
+    expect(await checkZip(bytes)).toBeUndefined()
   })
 
-  it.skipIf(process.env.HEAVY === undefined)('is safe with 70,000 entries', async () => {
-    expect(await judge(makeManyFiles().bytes)).toBeUndefined()
+  it.skipIf(process.env.HEAVY === undefined)(
+    'an unsigned zip with 70,000 entries passes the safety check',
+    async () => {
+      expect(await checkZip(makeManyFiles().bytes)).toBeUndefined()
+    },
+  )
+
+  it('an unsigned zip with more than 100,000 entries is rejected', async () => {
+    expect(await checkZip(storedZip(smallFiles(100_001)))).toContain('more than 100000 entries')
   })
 
-  it('is not safe with more than 100,000 entries', async () => {
-    expect(await judge(storedZip(smallFiles(100_001)))).toContain('more than 100000 entries')
-  })
-
-  it('is not safe with names that fill the memory', async () => {
+  it('an unsigned zip with more than 16 MB of entry names is rejected', async () => {
     const files = Array.from({ length: 300 }, (_, i) => [`${i}`.padEnd(60_000, 'x'), ''] as const)
-    expect(await judge(storedZip(files))).toContain('names of more than 16000000 bytes')
+    expect(await checkZip(storedZip(files))).toContain('names of more than 16000000 bytes')
   })
 
-  it('is not safe if it unpacks to more than 100 times its size, beyond a billion bytes', async () => {
+  it('an unsigned zip is rejected if it unpacks to over 1 GB and over 100 times its size', async () => {
     const zip = await makeZip([['file', 'content '.repeat(1000)]])
-    expect(await judge(withSizes(zip, 1_000_000_000))).toBeUndefined()
-    expect(await judge(withSizes(zip, 1_000_000_001))).toContain('100 times its size')
+    expect(await checkZip(withSizes(zip, 1_000_000_000))).toBeUndefined()
+    expect(await checkZip(withSizes(zip, 1_000_000_001))).toContain('100 times its size')
   })
 
-  it('is not safe with entries that it does not count but clients unpack; it has no h1 either', async () => {
-    await using folder = await openFolder()
-    const path = await folder.write('package.zip', makeHiddenEntries())
+  it('a zip with more entries than it declares is unsafe, and gets no h1 hash', async () => {
+    await using directory = await openFolder()
+    const path = await directory.write('package.zip', makeHiddenEntries())
     expect(await findUnsafety(path)).toBe('it has more entries than it states')
     expect(await hashPackageZip(path)).toEqual({ hashes: [], reason: 'no h1: more entries than it states' })
   })
 
-  it('is judged without an exception whatever its bytes are', async () => {
+  it('the safety check never throws for a randomly corrupted zip', async () => {
     const zip = await makeZip([
       ['a/', ''],
       ['a/file', 'content'],
@@ -67,7 +70,7 @@ describe('a package that nobody signed', () => {
       fc.asyncProperty(changes, async (changes) => {
         const bytes = Buffer.from(zip)
         for (const [at, value] of changes) bytes[at] = value
-        const reason = await judge(bytes)
+        const reason = await checkZip(bytes)
         expect(reason === undefined || reason.length < 400).toBe(true)
       }),
       { numRuns: 200 },
@@ -75,7 +78,7 @@ describe('a package that nobody signed', () => {
   })
 })
 
-describe.skipIf(!hasVectors)('the archives of the vectors', () => {
+describe.skipIf(!hasVectors)('the zips in the test vectors', () => {
   const rows: [string, string | undefined][] = [
     ['provider-zip/terraform-provider-nodir_1.0.0_linux_amd64.zip', undefined],
     ['provider-zip/terraform-provider-withdir_1.0.0_linux_amd64.zip', undefined],
@@ -86,7 +89,7 @@ describe.skipIf(!hasVectors)('the archives of the vectors', () => {
     ['zip/empty.zip', 'it is empty'],
     ['zip/outside_parent.zip', 'an entry has a path outside the directory: "../demo.poc"'],
   ]
-  it.each(rows)('%s: %s', async (file, reason) => {
+  it.each(rows)('the safety check of %s returns: %s', async (file, reason) => {
     expect(await findUnsafety(fileURLToPath(vector(`archives/${file}`)))).toBe(reason)
   })
 })

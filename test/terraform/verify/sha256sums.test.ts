@@ -27,13 +27,13 @@ describe('parseSha256Sums', () => {
     ['the binary mark and ./', `${A} *./${ZIP}\n`],
     ['no final newline', `${B}  x\n${A}  ${ZIP}`],
     ['a byte order mark', `\ufeff${A}  ${ZIP}\n`],
-    ['comments, blank lines, foreign lines', `# made by x\n\n \n${A}  ${ZIP}\nhello world\n${B.slice(1)}  short\n`],
+    ['comments, blank lines, unrelated lines', `# made by x\n\n \n${A}  ${ZIP}\nhello world\n${B.slice(1)}  short\n`],
     ['the same line twice', `${A}  ${ZIP}\n${A.toUpperCase()} *${ZIP}\n`],
-  ])('finds the digest with %s', (_, text) => {
+  ])('finds the digest in a SHA256SUMS with %s', (_, text) => {
     expect(parse(text).find(ZIP)).toBe(A)
   })
 
-  it('matches a name exactly, and keeps blanks inside it', () => {
+  it('matches a file name exactly, including spaces and case', () => {
     const sums = parse(`${A}  Name One.zip\n${B}  __proto__\n`)
     expect(sums.find('Name One.zip')).toBe(A)
     expect(sums.find('name one.zip')).toBeUndefined()
@@ -43,7 +43,7 @@ describe('parseSha256Sums', () => {
     expect([...sums.entries.keys()]).toEqual(['Name One.zip', '__proto__'])
   })
 
-  it('refuses one name with two digests, and names all three and the URL', () => {
+  it('rejects a file that is listed with two digests, and names the file, both digests and the URL', () => {
     const act = () => parse(`${A}  ${ZIP}\n${B} *./${ZIP}\n`)
     expect(act).toThrow(expect.objectContaining({ code: 'CHECKSUMS_INVALID' }))
     for (const part of [ZIP, A, B, 'https://acme.example/SHA256SUMS']) expect(act).toThrow(part)
@@ -54,11 +54,11 @@ describe('parseSha256Sums', () => {
     ['nothing', ''],
     ['a digest without a name', `${A}\n${A}  \n`],
     ['SHA-512 sums', `${A}${A}  ${ZIP}\n`],
-  ])('refuses %s', (_, text) => {
+  ])('rejects a SHA256SUMS that contains %s', (_, text) => {
     expect(() => parse(text)).toThrow(expect.objectContaining({ code: 'CHECKSUMS_INVALID' }))
   })
 
-  it('reads back what coreutils would print, in every style', () => {
+  it('parses sha256sum output in text, binary and tab-separated styles', () => {
     const name = fc.stringMatching(/^[A-Za-z0-9_+-][A-Za-z0-9._+ -]{0,40}[A-Za-z0-9]$/)
     const digest = fc.stringMatching(/^[0-9a-f]{64}$/)
     const style = fc.constantFrom(
@@ -76,7 +76,7 @@ describe('parseSha256Sums', () => {
     )
   })
 
-  it('throws nothing but our own error, whatever the bytes', () => {
+  it('throws only CHECKSUMS_INVALID, for any input', () => {
     const line = fc.oneof(fc.string(), fc.constantFrom(`${A}  x`, `${B}  x`, `${A} *y`, '\r', A))
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
@@ -94,12 +94,12 @@ describe('parseSha256Sums', () => {
   })
 
   it.each([
-    ['honest lines', `${A}  file-%.zip\n`],
+    ['valid lines', `${A}  file-%.zip\n`],
     ['blanks', ' '],
     ['digits', 'a'],
     ['./', './'],
     ['a digest and blanks', `${A} \t`],
-  ])('takes linear time for 1 MB of %s', (_, unit) => {
+  ])('parses a SHA256SUMS with 1 MB of %s in linear time', (_, unit) => {
     let count = 0
     const text = unit.repeat(Math.ceil(1_000_000 / unit.length)).replace(/%/g, () => String(count++))
     const bytes = Buffer.from(`${A}  first\n${A}  ${text}`)

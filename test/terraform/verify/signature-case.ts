@@ -2,18 +2,18 @@ import type * as openpgp from 'openpgp'
 import type { OriginKey } from '../../fixtures/origin/origin-key.ts'
 import { type ForgeOptions, forge, type MadeKey, makeKey, sign } from './key-fixture.ts'
 
-/** A made release: who signs it how, and what the real client says. */
+/** A generated release: how it is signed, and whether the real client accepts it. */
 export interface SignatureCase {
   /** What is special about it. */
   readonly name: string
   /** These sign, in this order, into one file. */
   readonly signers: readonly OriginKey[]
-  /** What the origin lists; default those that sign. */
+  /** The keys that the origin lists. Default: the signers. */
   readonly listed?: readonly OriginKey[]
   readonly client: 'accepts' | 'refuses'
-  /** Why we judge otherwise on purpose. */
+  /** Set if the mirror deliberately decides differently from the client. */
   readonly weDifferBecause?: string
-  /** Our code where we refuse; default `SIGNATURE_INVALID`. */
+  /** The mirror's error code if it rejects the release. Default: `SIGNATURE_INVALID`. */
   readonly code?: string
   /** Accepted, and reported as weak. */
   readonly weak?: true
@@ -21,11 +21,11 @@ export interface SignatureCase {
 
 export const DAY_S = 86_400
 
-/** Whole seconds, which is all that OpenPGP keeps. The real client reads the clock of the machine. */
+/** In whole seconds, which is OpenPGP's precision. It must be the real time, because the client reads the clock. */
 const startMs = Math.floor(Date.now() / 1000) * 1000
-/** Keys and signatures whose age does not matter are so old, in days from now. */
-const MADE = -1000
-const SIGNED = -100
+/** The default dates of keys and signatures, in days from now. */
+const KEY_CREATED_DAY = -1000
+const SIGNED_DAY = -100
 
 /** `days` before (negative) or after the start of the tests. */
 export function day(days: number): Date {
@@ -34,33 +34,32 @@ export function day(days: number): Date {
 
 /** A key whose age does not matter. */
 export function made(options: Partial<openpgp.KeyOptions> = {}): Promise<MadeKey> {
-  return makeKey({ date: day(MADE), ...options })
+  return makeKey({ date: day(KEY_CREATED_DAY), ...options })
 }
 
-/** An entry of the origin's list with this text, which signs in this way. */
+/** A key that the origin lists as `asciiArmor`, and that signs with `signature`. */
 export function entry(asciiArmor: string, signature: (sums: Buffer) => Uint8Array | Promise<Uint8Array>): OriginKey {
   const unused = 'read by nobody'
   const signer = async (data: Uint8Array) => Buffer.from(await signature(Buffer.from(data)))
   return { asciiArmor, keyId: unused, fingerprint: unused, sign: signer }
 }
 
-/** Listed and signing as an honest publisher does it. */
 export function honest({ privateKey, publicKey }: MadeKey, config: openpgp.PartialConfig = {}): OriginKey {
-  return entry(publicKey.armor(), (sums) => sign(sums, privateKey, day(SIGNED), config))
+  return entry(publicKey.armor(), (sums) => sign(sums, privateKey, day(SIGNED_DAY), config))
 }
 
-/** Listed as it is told, by default as its public key, and signing whatever it is told. */
+/** Signs without validity checks. The origin lists `listed`, which defaults to the public key. */
 export function forging(
   { privateKey, publicKey }: MadeKey,
   { listed = publicKey, ...options }: Partial<ForgeOptions> & { readonly listed?: openpgp.Key } = {},
 ): OriginKey {
-  return entry(listed.armor(), (sums) => forge(sums, privateKey, { date: day(SIGNED), ...options }))
+  return entry(listed.armor(), (sums) => forge(sums, privateKey, { date: day(SIGNED_DAY), ...options }))
 }
 
-/** An honest signature, changed before it is published. */
+/** Changes a valid signature before it is published. */
 export function changing(
   { privateKey, publicKey }: MadeKey,
   change: (signature: Buffer) => Uint8Array | Promise<Uint8Array>,
 ): OriginKey {
-  return entry(publicKey.armor(), async (sums) => change(Buffer.from(await sign(sums, privateKey, day(SIGNED)))))
+  return entry(publicKey.armor(), async (sums) => change(Buffer.from(await sign(sums, privateKey, day(SIGNED_DAY)))))
 }

@@ -4,10 +4,10 @@ import { sign } from './key-fixture.ts'
 import { changing, day, entry, honest, made, type SignatureCase } from './signature-case.ts'
 import { hasVectors, readVector, vector } from './vectors.ts'
 
-const TRAILING = 'what is behind a signature is signed by nobody, and no tool puts anything there'
-const onlyByUs = {
+const TRAILING = 'trailing data is unsigned, and no tool writes any'
+const acceptedOnlyByMirror = {
   client: 'refuses',
-  weDifferBecause: 'it is the key that the origin lists, only packed otherwise',
+  weDifferBecause: 'it is the listed key, only encoded differently',
 } as const
 
 /** Several keys and several signatures. */
@@ -20,25 +20,34 @@ export async function severalCases(): Promise<SignatureCase[]> {
     { name: 'two keys of which the second signed', signers: [good], listed: [stranger, good], client: 'accepts' },
     { name: 'a key that did not sign', signers: [good], listed: [stranger], client: 'refuses' },
     { name: 'two signatures by two listed keys', signers: [good, stranger], client: 'accepts' },
-    { name: 'two signatures, the first by a stranger', signers: [stranger, good], listed: [good], client: 'accepts' },
-    { name: 'two signatures, the second by a stranger', signers: [good, stranger], listed: [good], client: 'accepts' },
+    {
+      name: 'two signatures, the first by an unlisted key',
+      signers: [stranger, good],
+      listed: [good],
+      client: 'accepts',
+    },
+    {
+      name: 'two signatures, the second by an unlisted key',
+      signers: [good, stranger],
+      listed: [good],
+      client: 'accepts',
+    },
     {
       name: 'two signatures, the first over other bytes',
       signers: [wrong, good],
       listed: [good],
       client: 'refuses',
-      weDifferBecause: 'one good signature is enough, wherever it stands',
+      weDifferBecause: 'one good signature is enough, in any position',
     },
     { name: 'two signatures, the second over other bytes', signers: [good, wrong], listed: [good], client: 'accepts' },
     { name: 'a signature over other bytes', signers: [wrong], client: 'refuses' },
   ]
 }
 
-/** The form of the signature file. */
 export async function signatureFormCases(): Promise<SignatureCase[]> {
   const acme = await made()
-  const behind = (what: string, bytes: (signature: Buffer) => Uint8Array): SignatureCase => ({
-    name: `a signature with ${what} behind it`,
+  const withTrailing = (what: string, bytes: (signature: Buffer) => Uint8Array): SignatureCase => ({
+    name: `a signature with ${what} after it`,
     signers: [changing(acme, (signature) => Buffer.concat([signature, bytes(signature)]))],
     client: 'accepts',
     weDifferBecause: TRAILING,
@@ -49,15 +58,14 @@ export async function signatureFormCases(): Promise<SignatureCase[]> {
   return [
     { name: 'an armored signature file', signers: [changing(acme, armor)], client: 'refuses' },
     { name: 'an empty signature', signers: [changing(acme, () => Buffer.alloc(0))], client: 'refuses' },
-    { name: 'a torn signature', signers: [changing(acme, (bytes) => bytes.subarray(0, -9))], client: 'refuses' },
+    { name: 'a truncated signature', signers: [changing(acme, (bytes) => bytes.subarray(0, -9))], client: 'refuses' },
     { name: 'a signature with a newline before it', signers: [newlineFirst], client: 'refuses' },
-    behind('a newline', () => Buffer.from('\n')),
-    behind('a zero byte', () => Buffer.alloc(1)),
-    behind('a torn packet', (signature) => signature.subarray(0, 20)),
+    withTrailing('a newline', () => Buffer.from('\n')),
+    withTrailing('a zero byte', () => Buffer.alloc(1)),
+    withTrailing('a truncated packet', (signature) => signature.subarray(0, 20)),
   ]
 }
 
-/** The form of a listed key. */
 export async function keyFormCases(): Promise<SignatureCase[]> {
   const acme = await made()
   const good = honest(acme)
@@ -70,41 +78,49 @@ export async function keyFormCases(): Promise<SignatureCase[]> {
   return [
     { name: 'a key with CRLF', ...listing(armor.replace(/\r?\n/g, '\r\n')), ...accepted },
     { name: 'a key with LF', ...listing(armor.replace(/\r\n/g, '\n')), ...accepted },
-    { name: 'a key with CR', ...listing(armor.replace(/\r?\n/g, '\r')), ...onlyByUs },
+    { name: 'a key with CR', ...listing(armor.replace(/\r?\n/g, '\r')), ...acceptedOnlyByMirror },
     { name: 'a key with text before it', ...listing(`Key of Acme:\n${armor}`), ...accepted },
-    { name: 'a key with text behind it', ...listing(`${armor}\ngit st\n`), ...accepted },
+    { name: 'a key with text after it', ...listing(`${armor}\ngit st\n`), ...accepted },
     { name: 'a key with no-break spaces', ...listing(armor.replace(/\r?\n\r?\n/, '\n\u00a0\n')), ...accepted },
     { name: 'a key without a checksum', ...listing(armor.replace(/\n=.{4}\r?\n/, '\n')), ...accepted },
-    { name: 'a key with a wrong checksum', ...listing(armor.replace(/\n=.{4}\r?\n/, '\n=AAAA\n')), ...onlyByUs },
-    { name: 'a key with another block behind it', ...listing(armor + otherArmor), ...accepted },
-    { name: 'a key with another block before it', ...listing(otherArmor + armor), ...onlyByUs },
-    { name: 'a key in binary form', ...listing(Buffer.from(acme.publicKey.write()).toString('latin1')), ...onlyByUs },
     {
-      name: 'the private half of the key',
+      name: 'a key with a wrong checksum',
+      ...listing(armor.replace(/\n=.{4}\r?\n/, '\n=AAAA\n')),
+      ...acceptedOnlyByMirror,
+    },
+    { name: 'a key with another block after it', ...listing(armor + otherArmor), ...accepted },
+    { name: 'a key with another block before it', ...listing(otherArmor + armor), ...acceptedOnlyByMirror },
+    {
+      name: 'a key in binary form',
+      ...listing(Buffer.from(acme.publicKey.write()).toString('latin1')),
+      ...acceptedOnlyByMirror,
+    },
+    {
+      name: 'a private key in the key list',
       ...listing(acme.privateKey.armor()),
       client: 'accepts',
-      weDifferBecause: 'a key whose private half is published may be anybody’s',
+      weDifferBecause: 'anyone can sign with a published private key',
       code: 'KEY_UNREADABLE',
     },
     { name: 'text instead of the only key', ...listing('no key here'), ...unreadable },
-    { name: 'a torn block as the only key', ...listing(armor.slice(0, 300)), ...unreadable },
+    { name: 'a truncated block as the only key', ...listing(armor.slice(0, 300)), ...unreadable },
     {
       name: 'an unreadable key before the good one',
       signers: [good],
       listed: [broken, good],
       client: 'refuses',
-      weDifferBecause: 'a key that cannot be read does no harm beside one that made the signature',
+      weDifferBecause: 'another listed key made the signature',
     },
-    { name: 'an unreadable key behind the good one', signers: [good], listed: [good, broken], client: 'accepts' },
+    { name: 'an unreadable key after the good one', signers: [good], listed: [good, broken], client: 'accepts' },
   ]
 }
 
-/** Every real public key, listed before the one that signed: a client goes on to that only if it can read the first. */
+/** Lists each real public key before the signing key. A client tries the second only if it can read the first. */
 export async function realKeyCases(): Promise<SignatureCase[]> {
   if (!hasVectors) return []
   const good = honest(await made())
-  const files = ['opentofu-registry/keys/', 'signatures/keys/'].flatMap((folder) =>
-    readdirSync(vector(folder), { recursive: true, encoding: 'utf8' }).map((name) => `${folder}${name}`),
+  const files = ['opentofu-registry/keys/', 'signatures/keys/'].flatMap((directory) =>
+    readdirSync(vector(directory), { recursive: true, encoding: 'utf8' }).map((name) => `${directory}${name}`),
   )
   return files
     .filter((file) => file.endsWith('.asc'))
@@ -112,7 +128,7 @@ export async function realKeyCases(): Promise<SignatureCase[]> {
       const bytes = readVector(file)
       const isArmored = bytes.includes('-----BEGIN PGP')
       const listed = [{ ...good, asciiArmor: bytes.toString(isArmored ? 'utf8' : 'latin1') }, good]
-      const verdict = isArmored ? ({ client: 'accepts' } as const) : onlyByUs
-      return { name: `the real key ${file}`, signers: [good], listed, ...verdict }
+      const expected = isArmored ? ({ client: 'accepts' } as const) : acceptedOnlyByMirror
+      return { name: `the real key ${file}`, signers: [good], listed, ...expected }
     })
 }

@@ -19,7 +19,7 @@ describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
   }
 
   it.each(['ed25519', 'nistp256', 'secp256k1', 'brainpoolP256r1', 'rsa3072', 'dsa2048'])(
-    'accepts %s',
+    'accepts a GnuPG signature made with %s',
     async (algorithm) => {
       const user = gpg.makeKey(algorithm)
       const signer = await verify(user, gpg.sign(sums, [user]))
@@ -27,12 +27,12 @@ describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
     },
   )
 
-  it.each(['rsa1024', 'dsa1024'])('accepts %s and flags it as weak', async (algorithm) => {
+  it.each(['rsa1024', 'dsa1024'])('accepts a GnuPG signature made with %s, and flags it as weak', async (algorithm) => {
     const user = gpg.makeKey(algorithm)
     expect(await verify(user, gpg.sign(sums, [user]))).toMatchObject({ weak: true })
   })
 
-  it('accepts text mode, two signatures, and SHA-1 flagged as weak', async () => {
+  it('accepts text-mode and double signatures, and flags SHA-1 as weak', async () => {
     const [one, two] = [gpg.makeKey('ed25519', '10y'), gpg.makeKey('rsa2048', '10y')]
     expect(await verify(one, gpg.sign(sums, [one], ['--textmode']))).toMatchObject({ weak: false })
     const both = gpg.sign(sums, [one, two])
@@ -42,7 +42,7 @@ describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
     expect(await verify(two, sha1)).toMatchObject({ weak: true })
   })
 
-  it('accepts a key that expired since, and refuses an armored signature', async () => {
+  it('accepts a key that expired after signing, and rejects an armored signature', async () => {
     const user = gpg.makeKey('ed25519', '1y')
     const signer = await verify(user, gpg.sign(sums, [user]))
     expect(signer).toMatchObject({ keyExpired: true, signedAt: '2024-06-01T12:00:00.000Z' })

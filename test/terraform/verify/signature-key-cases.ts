@@ -5,10 +5,10 @@ import { sign } from './key-fixture.ts'
 import { DAY_S, day, entry, forging, honest, made, type SignatureCase } from './signature-case.ts'
 
 const { curve, hash, reasonForRevocation } = openpgp.enums
-const EVERYTHING = { rejectCurves: new Set<openpgp.enums.curve>(), minRSABits: 1024 }
-const UNKNOWN_ALGORITHM = 'RFC 9580 has it and the signature is good; only this client cannot read such keys'
-/** Between the signatures of the cases and now. */
-const LIFE_S = 950 * DAY_S
+const PERMISSIVE_CONFIG = { rejectCurves: new Set<openpgp.enums.curve>(), minRSABits: 1024 }
+const UNKNOWN_ALGORITHM = 'the signature is valid under RFC 9580'
+/** Such a key expires after the signatures of the cases, and before now. */
+const KEY_LIFETIME_SECONDS = 950 * DAY_S
 
 /** Every curve, every digest, and short keys. */
 export async function algorithmCases(): Promise<SignatureCase[]> {
@@ -17,11 +17,11 @@ export async function algorithmCases(): Promise<SignatureCase[]> {
     ...[curve.brainpoolP256r1, curve.brainpoolP384r1, curve.brainpoolP512r1],
   ] as const
   const byCurve = curves.map(async (name): Promise<SignatureCase> => {
-    const key = await made({ type: 'ecc', curve: name, config: EVERYTHING })
-    return { name: `the curve ${name}`, signers: [honest(key, EVERYTHING)], client: 'accepts' }
+    const key = await made({ type: 'ecc', curve: name, config: PERMISSIVE_CONFIG })
+    return { name: `the curve ${name}`, signers: [honest(key, PERMISSIVE_CONFIG)], client: 'accepts' }
   })
   const rsa = await made({ type: 'rsa', rsaBits: 2048 })
-  const short = await made({ type: 'rsa', rsaBits: 1024, config: EVERYTHING })
+  const short = await made({ type: 'rsa', rsaBits: 1024, config: PERMISSIVE_CONFIG })
   const digests = [hash.sha224, hash.sha256, hash.sha384, hash.sha512].map(
     (digest): SignatureCase => ({
       name: `the digest ${openpgp.enums.read(hash, digest)}`,
@@ -34,9 +34,9 @@ export async function algorithmCases(): Promise<SignatureCase[]> {
     ...digests,
     { name: 'the digest sha1', signers: [forging(rsa, { hash: hash.sha1 })], client: 'accepts', weak: true },
     { name: 'the digest md5', signers: [forging(rsa, { hash: hash.md5 })], client: 'refuses' },
-    { name: 'RSA of 1024 bits', signers: [honest(short, EVERYTHING)], client: 'accepts', weak: true },
+    { name: 'RSA of 1024 bits', signers: [honest(short, PERMISSIVE_CONFIG)], client: 'accepts', weak: true },
     {
-      name: 'Ed25519 in the form of 2024',
+      name: 'Ed25519 in the RFC 9580 format',
       signers: [honest(await made({ type: 'curve25519' }))],
       client: 'refuses',
       weDifferBecause: UNKNOWN_ALGORITHM,
@@ -50,7 +50,7 @@ export async function algorithmCases(): Promise<SignatureCase[]> {
   ]
 }
 
-/** Revoked keys: refused whatever the reason, and whether it was before or after the signature. */
+/** A revoked key is rejected, whatever the reason and time of the revocation. */
 export async function revocationCases(): Promise<SignatureCase[]> {
   const acme = await made()
   const { keyCompromised, keyRetired, keySuperseded, noReason } = reasonForRevocation
@@ -70,27 +70,27 @@ export async function revocationCases(): Promise<SignatureCase[]> {
   return [...cases, { name: 'a sub-key that was revoked', signers: [await withRevokedSubkey()], client: 'refuses' }]
 }
 
-/** Keys and signatures that came or ended at odd times, and sub-keys. */
+/** Keys and signatures with unusual creation or expiration times, and subkeys. */
 export async function timeCases(): Promise<SignatureCase[]> {
   const acme = await made()
-  const mortal = await made({ keyExpirationTime: LIFE_S })
-  const withMortalSubkey = await made({ subkeys: [{ sign: true, keyExpirationTime: LIFE_S }] })
+  const expiring = await made({ keyExpirationTime: KEY_LIFETIME_SECONDS })
+  const withExpiringSubkey = await made({ subkeys: [{ sign: true, keyExpirationTime: KEY_LIFETIME_SECONDS }] })
   const { publicKey: renewed } = await openpgp.reformatKey({
-    privateKey: mortal.privateKey,
+    privateKey: expiring.privateKey,
     userIDs: { name: 'Acme' },
     keyExpirationTime: 3000 * DAY_S,
     date: day(-60),
     format: 'object',
   })
-  const late = 'who holds an old key can still sign with it: keys are judged at the time of signing'
+  const late = 'a key must be valid at the time of signing'
   return [
     { name: 'a sub-key', signers: [honest(await made({ subkeys: [{ sign: true }] }))], client: 'accepts' },
-    { name: 'a key that expired after it signed', signers: [honest(mortal)], client: 'accepts' },
-    { name: 'a sub-key that expired after it signed', signers: [honest(withMortalSubkey)], client: 'accepts' },
-    { name: 'a key renewed since', signers: [forging(mortal, { listed: renewed })], client: 'accepts' },
+    { name: 'a key that expired after it signed', signers: [honest(expiring)], client: 'accepts' },
+    { name: 'a sub-key that expired after it signed', signers: [honest(withExpiringSubkey)], client: 'accepts' },
+    { name: 'a key renewed after it signed', signers: [forging(expiring, { listed: renewed })], client: 'accepts' },
     {
       name: 'a key that had expired when it signed',
-      signers: [forging(mortal, { date: day(-10) })],
+      signers: [forging(expiring, { date: day(-10) })],
       client: 'accepts',
       weDifferBecause: late,
     },
@@ -98,10 +98,10 @@ export async function timeCases(): Promise<SignatureCase[]> {
       name: 'a key made after the signature',
       signers: [forging(acme, { date: day(-1001) })],
       client: 'accepts',
-      weDifferBecause: 'no honest signer does that: keys are judged at the time of signing',
+      weDifferBecause: 'a key must exist at the time of signing',
     },
     {
-      name: 'a signature of half a day ahead',
+      name: 'a signature dated half a day ahead',
       signers: [forging(acme, { date: day(0.5) })],
       client: 'refuses',
       weDifferBecause: "a signer's clock may be a little ahead of ours",
@@ -111,7 +111,7 @@ export async function timeCases(): Promise<SignatureCase[]> {
   ]
 }
 
-/** What only GnuPG can make. */
+/** Signatures that only GnuPG can make. */
 export function gpgCases(gpg: Gpg): SignatureCase[] {
   const by = (algorithm: string, args: readonly string[] = []): OriginKey[] => {
     const user = gpg.makeKey(algorithm)

@@ -14,27 +14,27 @@ const groups: [string, SignatureCase[]][] = [
   ['revocations', await revocationCases()],
   ['times and sub-keys', await timeCases()],
   ['several keys and signatures', await severalCases()],
-  ['forms of a signature', await signatureFormCases()],
-  ['forms of a key', await keyFormCases()],
+  ['signature formats', await signatureFormCases()],
+  ['key formats', await keyFormCases()],
   ['real keys', await realKeyCases()],
 ]
 const cases = groups.flatMap(([, each]) => each)
 
-function weAccept({ client, weDifferBecause }: SignatureCase): boolean {
+function mirrorAccepts({ client, weDifferBecause }: SignatureCase): boolean {
   return (client === 'accepts') === (weDifferBecause === undefined)
 }
 
 function titleOf(each: SignatureCase): string {
-  const verdict = `the client ${each.client} ${each.name}`
-  if (each.weDifferBecause === undefined) return `${verdict}, and so do we`
-  return `${verdict}; we ${weAccept(each) ? 'accept' : 'refuse'}, because ${each.weDifferBecause}`
+  const clientResult = `terraform's signature check ${each.client === 'accepts' ? 'accepts' : 'rejects'} ${each.name}`
+  if (each.weDifferBecause === undefined) return `${clientResult}, and so does the mirror`
+  return `${clientResult}, but the mirror ${mirrorAccepts(each) ? 'accepts' : 'rejects'} it because ${each.weDifferBecause}`
 }
 
 function providerOf(each: SignatureCase): string {
   return `case-${cases.indexOf(each)}`
 }
 
-describe.skipIf(terraformAvailable() === undefined)('a signature as the real terraform judges it at the origin', () => {
+describe.skipIf(terraformAvailable() === undefined)('signature verification compared with the real terraform', () => {
   let origin: TestOrigin
   let mirror: TestMirror
   let installed: readonly string[]
@@ -48,7 +48,7 @@ describe.skipIf(terraformAvailable() === undefined)('a signature as the real ter
       const release = { version: '1.0.0', platforms, key: signers, listedKeys }
       await origin.publish({ provider: `acme/${providerOf(each)}`, ...release })
     }
-    // One run for all: a provider that is refused does not stop the others.
+    // One run covers all cases, because a rejected provider does not stop the others.
     await using terraform = await createWorkspace({
       providers: Object.fromEntries(
         cases.map((each) => [providerOf(each), { source: `${HOST}/acme/${providerOf(each)}` }]),
@@ -69,8 +69,8 @@ describe.skipIf(terraformAvailable() === undefined)('a signature as the real ter
 
   function expectClient(each: SignatureCase): void {
     const address = `${HOST}/acme/${providerOf(each)}`
-    const refused = output.includes(`Error while installing ${address} v1.0.0: `)
-    expect([refused, installed.includes(`${address}/1.0.0/${CURRENT_PLATFORM}`)], output).toEqual(
+    const rejected = output.includes(`Error while installing ${address} v1.0.0: `)
+    expect([rejected, installed.includes(`${address}/1.0.0/${CURRENT_PLATFORM}`)], output).toEqual(
       each.client === 'accepts' ? [false, true] : [true, false],
     )
   }
@@ -79,12 +79,12 @@ describe.skipIf(terraformAvailable() === undefined)('a signature as the real ter
   describe.each(groups.filter(([, group]) => group.length > 0))('%s', (_, group) => {
     it.each(group.map((each) => [titleOf(each), each] as const))('%s', async (_title, each) => {
       expectClient(each)
-      const answer = await mirror.version(`acme/${providerOf(each)}`, '1.0.0')
-      if (!weAccept(each)) {
-        expect([answer.status, answer.json().code]).toEqual([502, each.code ?? 'SIGNATURE_INVALID'])
+      const response = await mirror.version(`acme/${providerOf(each)}`, '1.0.0')
+      if (!mirrorAccepts(each)) {
+        expect([response.status, response.json().code]).toEqual([502, each.code ?? 'SIGNATURE_INVALID'])
         return
       }
-      expect([answer.status, answer.body.toString()]).toEqual([200, expect.stringContaining('zh:')])
+      expect([response.status, response.body.toString()]).toEqual([200, expect.stringContaining('zh:')])
       const isWeak = mirror.logLines.some(({ msg }) => {
         const text = String(msg)
         return text.startsWith('weak signature') && text.includes(`/acme/${providerOf(each)}/`)

@@ -14,10 +14,10 @@ const OLD_AND_NEW_72D7468F = [
   'opentofu-testing-public-key.asc',
   'terve-hashicorp-72D7468F.asc',
 ]
-/** Copies whose primary key ended on 2026-04-18, before the clock of the checks. */
+/** Copies whose primary key expired on 2026-04-18, before the fixed time of these tests. */
 const OLD_COPIES = ['hashicorp-tfenv.asc', 'opentofu-testing-public-key.asc', 'terve-hashicorp-72D7468F.asc']
 
-/** The verdicts of vectors/README.md section 2, as signature → keys that are good for it. */
+/** The keys that verify each signature, from section 2 of vectors/README.md. */
 const GOOD: Readonly<Record<string, readonly string[]>> = {
   'hc-install-mock/0.14.11/terraform_0.14.11_SHA256SUMS.2FCA0A85.sig': ['hc-install-mock-2FCA0A85.pub.asc'],
   'hc-install-mock/0.14.11/terraform_0.14.11_SHA256SUMS.sig': ['hc-install-mock-2FCA0A85.pub.asc'],
@@ -38,8 +38,8 @@ const GOOD: Readonly<Record<string, readonly string[]>> = {
   'terraform_1.6.6/terraform_1.6.6_SHA256SUMS.sig': OLD_AND_NEW_72D7468F,
   'tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS.sig': [],
 }
-/** Made by the sub-key that ended on 2022-04-20, whatever the copy of the primary key says. */
-const BY_ENDED_SUBKEY = [
+/** Made by the subkey that expired on 2022-04-20, in every copy of the key. */
+const BY_EXPIRED_SUBKEY = [
   'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS.72D7468F.sig',
   'terraform_0.13.1/terraform_0.13.1_SHA256SUMS.72D7468F.sig',
 ]
@@ -61,36 +61,42 @@ describe.skipIf(!hasVectors)('real signatures', () => {
   const keys = hasVectors ? readdirSync(vector('signatures/keys')) : []
   const rules = { now, expiredKeys: 'accept' } as const
 
-  it('covers every signature file of the vectors', () => {
+  it('the table of expected results covers every signature file in the test vectors', () => {
     const files = readdirSync(vector('signatures/'), { recursive: true, encoding: 'utf8' })
     expect(files.filter((file) => file.endsWith('.sig')).sort()).toEqual(Object.keys(GOOD).sort())
   })
 
-  it.each(Object.entries(GOOD))('gives the verdict of the README for %s with every key', async (signature, good) => {
-    const [data, bytes] = [signedFile(signature), readVector(`signatures/${signature}`)]
-    for (const name of keys) {
-      const verdict = verifySignature(data, bytes, [keyFile(name)], rules)
-      if (!good.includes(name)) {
-        await expect(verdict, name).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
-        continue
+  it.each(Object.entries(GOOD))(
+    'the real signature %s is accepted with exactly the expected keys',
+    async (signature, good) => {
+      const [data, bytes] = [signedFile(signature), readVector(`signatures/${signature}`)]
+      for (const name of keys) {
+        const result = verifySignature(data, bytes, [keyFile(name)], rules)
+        if (!good.includes(name)) {
+          await expect(result, name).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
+          continue
+        }
+        const keyExpired = OLD_COPIES.includes(name) || BY_EXPIRED_SUBKEY.includes(signature)
+        await expect(result, name).resolves.toMatchObject({ keyExpired, weak: false })
+        await expect(verifySignature(Buffer.from(`${data}\n`), bytes, [keyFile(name)], rules)).rejects.toMatchObject({
+          code: 'SIGNATURE_INVALID',
+          message: expect.stringContaining('digest did not match'),
+        })
       }
-      const keyExpired = OLD_COPIES.includes(name) || BY_ENDED_SUBKEY.includes(signature)
-      await expect(verdict, name).resolves.toMatchObject({ keyExpired, weak: false })
-      await expect(verifySignature(Buffer.from(`${data}\n`), bytes, [keyFile(name)], rules)).rejects.toMatchObject({
-        code: 'SIGNATURE_INVALID',
-        message: expect.stringContaining('digest did not match'),
-      })
-    }
-  })
+    },
+  )
 
-  it.each(Object.entries(GOOD))('finds the right key of %s among all keys of the vectors', async (signature, good) => {
-    const all = keys.map(keyFile)
-    const verdict = verifySignature(signedFile(signature), readVector(`signatures/${signature}`), all, rules)
-    if (good.length === 0) await expect(verdict).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
-    else await expect(verdict).resolves.toMatchObject({ keyExpired: BY_ENDED_SUBKEY.includes(signature) })
-  })
+  it.each(Object.entries(GOOD))(
+    'the signing key of %s, if any, is found in a list of all test keys',
+    async (signature, good) => {
+      const all = keys.map(keyFile)
+      const result = verifySignature(signedFile(signature), readVector(`signatures/${signature}`), all, rules)
+      if (good.length === 0) await expect(result).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
+      else await expect(result).resolves.toMatchObject({ keyExpired: BY_EXPIRED_SUBKEY.includes(signature) })
+    },
+  )
 
-  it('reports the signer by its primary key', async () => {
+  it('the signer is identified by the primary key, even if a subkey signed', async () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
     const bytes = readVector(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
@@ -104,7 +110,7 @@ describe.skipIf(!hasVectors)('real signatures', () => {
     })
   })
 
-  it('refuses a key that has expired since only where told so', async () => {
+  it('a real key that expired after signing is rejected with expiredKeys: refuse', async () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
     const bytes = readVector(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
@@ -115,7 +121,7 @@ describe.skipIf(!hasVectors)('real signatures', () => {
     })
   })
 
-  it('reads every key of the registry and of the signatures', async () => {
+  it('every real public key in the test vectors can be parsed', async () => {
     const names = readdirSync(vector('opentofu-registry/keys/'), { recursive: true, encoding: 'utf8' })
     const files = names.filter((name) => name.endsWith('.asc'))
     expect(files).toHaveLength(66)

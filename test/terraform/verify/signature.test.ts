@@ -14,13 +14,13 @@ function verify(signature: Uint8Array, keys: readonly SigningKey[], expiredKeys:
   return verifySignature(sums, signature, keys, { now, expiredKeys, upstreamUrl })
 }
 
-function refusal(code: string, message: string | RegExp = '') {
+function rejection(code: string, message: string | RegExp = '') {
   const text = message instanceof RegExp ? expect.stringMatching(message) : expect.stringContaining(message)
   return { name: 'MirrorError', code, message: text }
 }
 
 describe('verifySignature', () => {
-  it('accepts a signature by the listed key and says who made it and when', async () => {
+  it('accepts a signature by the listed key, and returns the signer and the time', async () => {
     expect(await verify(good, [listed(acme.publicKey)])).toEqual({
       keyId: acme.publicKey.getKeyID().toHex().toUpperCase(),
       fingerprint: acme.publicKey.getFingerprint(),
@@ -31,26 +31,26 @@ describe('verifySignature', () => {
     })
   })
 
-  it('refuses a signature over other bytes, and names the URL', async () => {
+  it('rejects a signature over different data, and names the URL', async () => {
     const tampered = verifySignature(Buffer.from(`${sums}\n`), good, [listed(acme.publicKey)], {
       now,
       expiredKeys: 'accept',
       upstreamUrl,
     })
     await expect(tampered).rejects.toMatchObject({
-      ...refusal('SIGNATURE_INVALID', upstreamUrl),
+      ...rejection('SIGNATURE_INVALID', upstreamUrl),
       fields: { upstreamUrl },
     })
   })
 
-  it('refuses a signature by a key that is not listed', async () => {
+  it('rejects a signature by a key that is not listed', async () => {
     await expect(verify(good, [listed(other.publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', `no readable key has id ${acme.publicKey.getKeyID().toHex().toUpperCase()}`),
+      rejection('SIGNATURE_INVALID', `no readable key has id ${acme.publicKey.getKeyID().toHex().toUpperCase()}`),
     )
-    await expect(verify(good, [])).rejects.toMatchObject(refusal('SIGNATURE_INVALID'))
+    await expect(verify(good, [])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 
-  it('accepts two listed keys of which the second signed, and two signatures of which the second counts', async () => {
+  it('accepts a signature by the second listed key, and a valid signature after an invalid one', async () => {
     const { keyId } = await verify(good, [listed(other.publicKey), listed(acme.publicKey)])
     expect(keyId).toBe(acme.publicKey.getKeyID().toHex().toUpperCase())
     const stranger = await sign(sums, other.privateKey, day(-100))
@@ -59,46 +59,46 @@ describe('verifySignature', () => {
     await verify(Buffer.concat([wrong, good]), [listed(acme.publicKey)])
   })
 
-  it('looks at no more than 16 signatures', async () => {
+  it('checks at most 16 signatures in one file', async () => {
     const stranger = await sign(sums, other.privateKey, day(-100))
     const many = (count: number) => Buffer.concat([...new Array<Uint8Array>(count).fill(stranger), good])
     await verify(many(15), [listed(acme.publicKey)])
-    await expect(verify(many(16), [listed(acme.publicKey)])).rejects.toMatchObject(refusal('SIGNATURE_INVALID'))
+    await expect(verify(many(16), [listed(acme.publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 })
 
-describe('the form of a signature', () => {
-  it('refuses an armored one, as the clients do', async () => {
+describe('the signature format check', () => {
+  it('rejects an ASCII-armored signature, as clients do', async () => {
     const armored = (await openpgp.readSignature({ binarySignature: good })).armor()
     const signature = Buffer.from(armored)
     await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'armored'),
+      rejection('SIGNATURE_INVALID', 'armored'),
     )
   })
 
   it.each([
-    ['nothing', Buffer.alloc(0)],
+    ['an empty file', Buffer.alloc(0)],
     ['an HTML page', Buffer.from('<html></html>')],
     ['cosign text', Buffer.from('MEUCIQDx0000000000000000000000000000')],
-    ['a torn packet', Buffer.from(good.subarray(0, good.length - 9))],
+    ['a truncated packet', Buffer.from(good.subarray(0, good.length - 9))],
     ['random high bytes', Buffer.alloc(300, 0xff)],
     ['a huge file', Buffer.alloc(300_000, 0x88)],
     ['a public key', Buffer.from(acme.publicKey.write())],
-  ])('refuses %s', async (_, signature) => {
-    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(refusal('SIGNATURE_INVALID'))
+  ])('rejects %s as a signature', async (_, signature) => {
+    await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 
-  it('refuses a signature by the right key that is not over a document', async () => {
+  it("rejects a key's self-certification in place of a signature over data", async () => {
     const certification = acme.publicKey.users[0]?.selfCertifications[0]
     if (certification === undefined) throw new Error('the key has a self-certification')
     const packets = new openpgp.PacketList<openpgp.SignaturePacket>()
     packets.push(certification)
     await expect(verify(packets.write(), [listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'not a signature over a document'),
+      rejection('SIGNATURE_INVALID', 'not a signature over a document'),
     )
   })
 
-  it('keeps the reason short, however many keys fail', async () => {
+  it('keeps the error message short, however many keys fail', async () => {
     const wrong = await sign(Buffer.from('other'), acme.privateKey, day(-100))
     const many = Buffer.concat(new Array<Uint8Array>(16).fill(wrong))
     const keys = new Array<SigningKey>(40).fill(listed(acme.publicKey))
@@ -107,7 +107,7 @@ describe('the form of a signature', () => {
   })
 })
 
-describe('keys judged at signing time', () => {
+describe('key validation at the time of signing', () => {
   const retired = openpgp.enums.reasonForRevocation.keyRetired
   const superseded = openpgp.enums.reasonForRevocation.keySuperseded
   const compromised = openpgp.enums.reasonForRevocation.keyCompromised
@@ -118,17 +118,17 @@ describe('keys judged at signing time', () => {
     ['retired, after it signed', retired, -50],
     ['superseded, after it signed', superseded, -50],
     ['retired, before it signed', retired, -200],
-  ])('refuses a key that was %s', async (_, flag, days) => {
+  ])('rejects a key that was revoked as %s', async (_, flag, days) => {
     const { publicKey } = await openpgp.revokeKey({
       key: acme.privateKey,
       reasonForRevocation: { flag },
       date: day(days),
       format: 'object',
     })
-    await expect(verify(good, [listed(publicKey)])).rejects.toMatchObject(refusal('SIGNATURE_INVALID', 'revoked'))
+    await expect(verify(good, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'revoked'))
   })
 
-  it('refuses a revoked sub-key', async () => {
+  it('rejects a signature by a revoked subkey', async () => {
     const { privateKey } = await makeKey({ subkeys: [{ sign: true }] })
     const signature = await sign(sums, privateKey, day(-100))
     const [subkey] = privateKey.subkeys
@@ -137,51 +137,51 @@ describe('keys judged at signing time', () => {
     await verify(signature, [listed(privateKey.toPublic())])
     privateKey.subkeys[0] = await subkey.revoke(privateKey.keyPacket, { flag: superseded }, day(-50))
     await expect(verify(signature, [listed(privateKey.toPublic())])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'revoked'),
+      rejection('SIGNATURE_INVALID', 'revoked'),
     )
   })
 
-  it('refuses a key made after the signature', async () => {
+  it('rejects a key that was created after the signature', async () => {
     const signature = await forge(sums, acme.privateKey, { date: day(-1001) })
     await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', /newer than the signature|created after the signature/),
+      rejection('SIGNATURE_INVALID', /newer than the signature|created after the signature/),
     )
   })
 
-  it('refuses a signature from the future, and allows a clock that is a little ahead', async () => {
+  it('rejects a signature from the future, but tolerates a clock that is slightly ahead', async () => {
     const keys = [listed(acme.publicKey)]
     await verify(await forge(sums, acme.privateKey, { date: day(0.5) }), keys)
     const future = await forge(sums, acme.privateKey, { date: day(3) })
-    await expect(verify(future, keys)).rejects.toMatchObject(refusal('SIGNATURE_INVALID', "this machine's clock"))
+    await expect(verify(future, keys)).rejects.toMatchObject(rejection('SIGNATURE_INVALID', "this machine's clock"))
   })
 
-  it('refuses a signature that has expired itself', async () => {
+  it('rejects a signature whose own lifetime has expired', async () => {
     const signature = await forge(sums, acme.privateKey, { date: day(-100), lifeSeconds: 86_400 })
     await expect(verify(signature, [listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'the signature has expired'),
+      rejection('SIGNATURE_INVALID', 'the signature has expired'),
     )
   })
 
-  it('accepts a key that expired after it signed, says so, and refuses it where told to', async () => {
+  it('accepts and flags a key that expired after signing, unless expiredKeys is refuse', async () => {
     const { privateKey, publicKey } = await makeKey({ keyExpirationTime: 950 * 86_400 })
     const signature = await sign(sums, privateKey, day(-100))
     expect(await verify(signature, [listed(publicKey)])).toMatchObject({ keyExpired: true })
     await expect(verify(signature, [listed(publicKey)], 'refuse')).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'expired keys are rejected here'),
+      rejection('SIGNATURE_INVALID', 'expired keys are rejected here'),
     )
     const late = await forge(sums, privateKey, { date: day(-10) })
-    await expect(verify(late, [listed(publicKey)])).rejects.toMatchObject(refusal('SIGNATURE_INVALID', 'expired'))
+    await expect(verify(late, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'expired'))
   })
 
-  it('accepts a sub-key that expired after it signed under a primary key without end', async () => {
+  it('accepts a subkey that expired after signing, under a primary key that never expires', async () => {
     const { privateKey, publicKey } = await makeKey({ subkeys: [{ sign: true, keyExpirationTime: 950 * 86_400 }] })
     const signature = await sign(sums, privateKey, day(-100))
     const signer = await verify(signature, [listed(publicKey)])
     expect(signer).toMatchObject({ keyExpired: true, fingerprint: publicKey.getFingerprint() })
-    await expect(verify(signature, [listed(publicKey)], 'refuse')).rejects.toMatchObject(refusal('SIGNATURE_INVALID'))
+    await expect(verify(signature, [listed(publicKey)], 'refuse')).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 
-  it('accepts a key renewed after it signed, and prefers it to an expired copy listed before', async () => {
+  it('accepts a key that was renewed after signing, and prefers it to an expired copy', async () => {
     const { privateKey, publicKey } = await makeKey({ keyExpirationTime: 950 * 86_400 })
     const signature = await sign(sums, privateKey, day(-100))
     const renewed = await openpgp.reformatKey({
@@ -198,7 +198,7 @@ describe('keys judged at signing time', () => {
     }
   })
 
-  it('refuses a key that had expired when it signed, though its self-signature was renewed later', async () => {
+  it('rejects a key that had expired when it signed, even if its self-signature is newer', async () => {
     const { privateKey } = await makeKey()
     const late = await forge(sums, privateKey, { date: day(-10) })
     const { publicKey } = await openpgp.reformatKey({
@@ -209,13 +209,13 @@ describe('keys judged at signing time', () => {
       format: 'object',
     })
     await expect(verify(late, [listed(publicKey)])).rejects.toMatchObject(
-      refusal('SIGNATURE_INVALID', 'the key had expired when it signed'),
+      rejection('SIGNATURE_INVALID', 'the key had expired when it signed'),
     )
   })
 })
 
 describe('weak algorithms', () => {
-  it('accepts SHA-1 as the clients do, and flags it', async () => {
+  it('a SHA-1 signature is accepted as in clients, and flagged as weak', async () => {
     const key = await makeKey({ type: 'rsa', rsaBits: 2048 })
     const sha1 = await forge(sums, key.privateKey, { date: day(-100), hash: openpgp.enums.hash.sha1 })
     expect(await verify(sha1, [listed(key.publicKey)])).toMatchObject({ weak: true })
@@ -223,17 +223,17 @@ describe('weak algorithms', () => {
     expect(await verify(sha256, [listed(key.publicKey)])).toMatchObject({ weak: false })
   })
 
-  it('accepts RSA of 1024 bits as the clients do, and flags it', async () => {
+  it('a 1024-bit RSA key is accepted as in clients, and flagged as weak', async () => {
     const config = { minRSABits: 1024 }
     const { privateKey, publicKey } = await makeKey({ type: 'rsa', rsaBits: 1024, config })
     const signature = await sign(sums, privateKey, day(-100), config)
     expect(await verify(signature, [listed(publicKey)])).toMatchObject({ weak: true })
   })
 
-  it('refuses MD5', async () => {
+  it('an MD5 signature is rejected', async () => {
     const { privateKey, publicKey } = await makeKey({ type: 'rsa', rsaBits: 2048 })
     const signature = await forge(sums, privateKey, { date: day(-100), hash: openpgp.enums.hash.md5 })
-    await expect(verify(signature, [listed(publicKey)])).rejects.toMatchObject(refusal('SIGNATURE_INVALID', 'MD5'))
+    await expect(verify(signature, [listed(publicKey)])).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'MD5'))
   })
 })
 
@@ -241,67 +241,67 @@ describe('unreadable keys', () => {
   const unreadable = [
     ['empty', ''],
     ['text', 'no key here'],
-    ['a torn block', acme.publicKey.armor().slice(0, 300)],
+    ['a truncated block', acme.publicKey.armor().slice(0, 300)],
     ['garbage in armor', '-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nAAAA\n-----END PGP PUBLIC KEY BLOCK-----\n'],
     ['a private key', other.privateKey.armor()],
     ['binary garbage', '\u0099\u0001\u0002'],
   ] as const
 
-  it.each(unreadable)('reports KEY_UNREADABLE with the reason if that is the only key: %s', async (_, text) => {
+  it.each(unreadable)('the error is KEY_UNREADABLE with a reason if the only key is %s', async (_, text) => {
     await expect(verify(good, [listed(text)])).rejects.toMatchObject(
-      refusal('KEY_UNREADABLE', /unreadable: .*key 1: ./),
+      rejection('KEY_UNREADABLE', /unreadable: .*key 1: ./),
     )
   })
 
-  it.each(unreadable)('does not mind one beside the good key: %s', async (_, text) => {
+  it.each(unreadable)('an unreadable key is ignored if another listed key signed: %s', async (_, text) => {
     await verify(good, [listed(text), listed(acme.publicKey)])
     await verify(good, [listed(acme.publicKey), listed(text)])
   })
 
-  it('reports KEY_UNREADABLE beside a readable key that is not the issuer, SIGNATURE_INVALID beside the issuer', async () => {
+  it('a failed signature is blamed on an unreadable key only if no readable key is its issuer', async () => {
     const broken = listed('broken')
-    await expect(verify(good, [listed(other.publicKey), broken])).rejects.toMatchObject(refusal('KEY_UNREADABLE'))
+    await expect(verify(good, [listed(other.publicKey), broken])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
     const wrong = await sign(Buffer.from('other'), acme.privateKey, day(-100))
-    await expect(verify(wrong, [listed(acme.publicKey), broken])).rejects.toMatchObject(refusal('SIGNATURE_INVALID'))
+    await expect(verify(wrong, [listed(acme.publicKey), broken])).rejects.toMatchObject(rejection('SIGNATURE_INVALID'))
   })
 })
 
-describe('odd keys', () => {
+describe('the parser for signing keys', () => {
   const armor = acme.publicKey.armor()
   const binary = Buffer.from(acme.publicKey.write()).toString('latin1')
   it.each([
     ['garbage after END', `${armor}\ngit st\n`],
     ['text before BEGIN', `Key of Acme:\n${armor}`],
     ['two blocks, the second signed', other.publicKey.armor() + armor],
-    ['a torn block before the good one', `-----BEGIN PGP PUBLIC KEY BLOCK-----\n${armor}`],
+    ['a truncated block before the good one', `-----BEGIN PGP PUBLIC KEY BLOCK-----\n${armor}`],
     ['a blank line of no-break spaces', armor.replace(/\r?\n\r?\n/, '\n\u00a0\n')],
     ['CRLF', armor.replace(/\r?\n/g, '\r\n')],
     ['LF', armor.replace(/\r\n/g, '\n')],
     ['CR', armor.replace(/\r?\n/g, '\r')],
     ['a binary key', binary],
-  ])('reads a key with %s', async (_, text) => {
+  ])('reads a signing key entry with %s', async (_, text) => {
     expect(await verify(good, [listed(text)])).toMatchObject({ fingerprint: acme.publicKey.getFingerprint() })
   })
 
-  it('reads no more than 64 keys', async () => {
+  it('reads at most 64 signing keys', async () => {
     const many = (count: number) => new Array<SigningKey>(count).fill(listed(other.publicKey))
     await verify(good, [...many(63), listed(acme.publicKey)])
     await expect(verify(good, [...many(64), listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('KEY_UNREADABLE', 'more than 64 keys'),
+      rejection('KEY_UNREADABLE', 'more than 64 keys'),
     )
   })
 
   it('reads no more than 1 MB of key text, in linear time', async () => {
     const before = process.threadCpuUsage()
     const begins = '-----BEGIN PGP PUBLIC KEY BLOCK-----\n'.repeat(27_000)
-    await expect(verify(good, [listed(begins)])).rejects.toMatchObject(refusal('KEY_UNREADABLE'))
+    await expect(verify(good, [listed(begins)])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
     await expect(verify(good, [listed(`${begins}${begins}`), listed(acme.publicKey)])).rejects.toMatchObject(
-      refusal('KEY_UNREADABLE', 'more than 64 keys or'),
+      rejection('KEY_UNREADABLE', 'more than 64 keys or'),
     )
     await expect(verify(good, [listed('-----END PGP PUBLIC KEY BLOCK-----\n'.repeat(27_000))])).rejects.toMatchObject(
-      refusal('KEY_UNREADABLE'),
+      rejection('KEY_UNREADABLE'),
     )
-    await expect(verify(good, [listed(' '.repeat(1_000_000))])).rejects.toMatchObject(refusal('KEY_UNREADABLE'))
+    await expect(verify(good, [listed(' '.repeat(1_000_000))])).rejects.toMatchObject(rejection('KEY_UNREADABLE'))
     expect(process.threadCpuUsage(before).user / 1_000).toBeLessThan(3000)
   })
 })

@@ -7,8 +7,8 @@ const LOCAL = 0x04034b50
 const CENTRAL = 0x02014b50
 
 /**
- * Packs any number of small files without compression; yazl takes minutes for tens of thousands. The count is stated in
- * a zip64 record, or, if `statedCount` is given, falsely in the 16 bits of the old one.
+ * Packs any number of small files, where yazl takes minutes for tens of thousands. The count goes into a zip64 record.
+ * With `statedCount`, that false count goes into the 16-bit field of the old record instead.
  */
 export function storedZip(files: Iterable<readonly [name: string, content: string]>, statedCount?: number): Buffer {
   const contents: Buffer[] = []

@@ -13,8 +13,8 @@ const FILES = [
 ] as const
 
 async function copyOf(zip: Buffer, h1?: string): Promise<Buffer | undefined> {
-  await using folder = await openFolder()
-  const path = await folder.write('original', zip)
+  await using directory = await openFolder()
+  const path = await directory.write('original', zip)
   const { hashes } = await hashPackageZip(path)
   const plan = await planUncompressedZip(path, (h1 ?? hashes[0]) as PackageHash)
   if (plan === undefined) return undefined
@@ -24,23 +24,23 @@ async function copyOf(zip: Buffer, h1?: string): Promise<Buffer | undefined> {
     }),
   )
   expect(copy.length).toBe(plan.size)
-  expect(await hashPackageZip(await folder.write('copy', copy))).toEqual({ hashes })
+  expect(await hashPackageZip(await directory.write('copy', copy))).toEqual({ hashes })
   return copy
 }
 
 test.each([{}, { forceZip64Format: true }, { streamed: true }])(
-  'a copy has the same h1, and bytes that no release may change: %o',
+  'the uncompressed copy of a zip has the same h1 hash and reproducible bytes: %o',
   async (options) => {
     const copy = await copyOf(await makeZip(FILES, { ...options, mtime: new Date(2020, 0) }))
     expect(copy && sha256(copy)).toBe('0360ba02f22a2a48e84db35807b0e54a880c55cfdad184b6a990a76be2b4e38b')
   },
 )
 
-test('a copy with another h1 is never completed', async () => {
+test('writing an uncompressed copy fails if its h1 hash differs from the expected one', async () => {
   await expect(copyOf(await makeZip(FILES), 'h1:other')).rejects.toThrow('instead of h1:other')
 })
 
-test('there is no copy of an uncompressed zip, or of one with huge headers', async () => {
+test('no uncompressed copy is made if a zip is already uncompressed or has huge headers', async () => {
   expect(await copyOf(await makeZip(FILES, { compress: false }))).toBeUndefined()
   expect(await copyOf(await makeZip(['a', 'b'].map((name) => [name.repeat(40_000), ''])))).toBeUndefined()
 })

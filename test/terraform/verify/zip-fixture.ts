@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { type Options, ZipFile } from 'yazl'
 
-/** A folder for files of one test, gone at the end of the scope. */
+/** A directory for the files of one test. Disposing deletes it. */
 export interface Folder extends AsyncDisposable {
   readonly path: string
   /** Returns the path of the file. */
@@ -41,7 +41,7 @@ export async function makeZip(
   return buffer(zip.outputStream)
 }
 
-/** A copy in which every place of `from` holds `to`, of the same length. */
+/** Returns a copy. `from` and `to` must have the same length. */
 export function patch(bytes: Buffer, from: Buffer, to: Buffer): Buffer {
   const patched = Buffer.from(bytes)
   for (let at = patched.indexOf(from); at >= 0; at = patched.indexOf(from, at + 1)) to.copy(patched, at)

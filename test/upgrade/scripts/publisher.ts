@@ -58,7 +58,7 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
       'network/bin/tool': 'built by the job',
     },
     brokenIn: '2db78cd',
-    // An ignored file may be a secret, so stopping is as right as publishing it. Succeeding without it is not.
+    // An ignored file may be a secret, so `publish` may either fail or include it. It must not succeed without it.
     steps: `
       cd network; commit; admin publish . ${NETWORK} 1.0.0 || admin publish . ${NETWORK} 1.0.0 --include bin/
       terramirror exec -- terraform get; test -f .terraform/modules/network/bin/tool`,

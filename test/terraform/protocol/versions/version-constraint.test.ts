@@ -26,7 +26,7 @@ const VERSIONS = [
   ...['2.0.0-beta.1', '2.0.0', '2.0.1', '2.1.0', '2.1.1-rc1', '3.0.0-alpha', '3.0.0-alpha.2'],
 ].map(assertVersion)
 
-/** A constraint, what Terraform 1.11.4 chooses of VERSIONS by it, and how it writes it into the lock file. */
+/** A constraint, the version that Terraform 1.11.4 chooses from VERSIONS, and its form in the lock file. */
 type Choice = [constraint: string, chosen: string | undefined, written?: string]
 const CHOICES: Choice[] = [
   ['1', '1.0.0', '1.0.0'],
@@ -74,7 +74,7 @@ const CHOICES: Choice[] = [
   ['~> 1.2.3+b', '1.2.10', '~> 1.2.3+b'],
 ]
 
-/** The same where providers and modules differ: of providers, then of modules. */
+/** Constraints for which providers and modules get different versions. */
 type DifferentChoice = [text: string, provider: string | undefined, module: string | undefined]
 const DIFFERENT_CHOICES: DifferentChoice[] = [
   ['~> 1', '1.10.0', '2.1.0'],
@@ -86,20 +86,20 @@ const DIFFERENT_CHOICES: DifferentChoice[] = [
   ['3.0.0-alpha.2, >= 3.0.0-alpha', '3.0.0-alpha.2', '3.0.0-alpha.2'],
 ]
 
-/** Pre-releases of modules that later clients take, and Terraform 1.11.4 does not. */
-const NEWER = new Set([
+/** Constraints that select a module's pre-release in later clients, but not in Terraform 1.11.4. */
+const NEWER_CLIENTS_ONLY = new Set([
   ...['= 1.3.0-beta1', '2.0.0-beta.1, != 2.0.0', '2.0.0-beta.1, 2.0.0-beta.1', '3.0.0-alpha.2, >= 3.0.0-alpha'],
 ])
 
-/** What Terraform 1.11.4 refuses for providers and modules alike. */
-const REFUSED = [
+/** Constraints that Terraform 1.11.4 rejects for both providers and modules. */
+const REJECTED = [
   ...['', ' ', '> 1.0, ', '> 1.0,,< 2', ', > 1.0', '=> 1.0', '=< 1.0', '1.x', '1.*', '*', 'latest', '>= 1.0 < 2'],
   ...['1.0 || 2.0', '==1.0.0', '>', '~>', '^1.2', '~1.2', '!1.2.3', '> = 1.0', '1.0.0 - 2.0.0', '１.0', '1.2.3\u00a0'],
   ...['99999999999999999999.0.0', '>= 18446744073709551616', '~> 9223372036854775808', '1..2', '.1', '-1'],
 ]
 
 describe('parseVersionConstraint', () => {
-  it.each<Choice>(CHOICES)('resolves %j as terraform does, to %s', (text, chosen, written) => {
+  it.each<Choice>(CHOICES)('resolves the constraint %j to %s, as terraform does', (text, chosen, written) => {
     for (const parse of [parseVersionConstraint, parseModuleVersionConstraint]) {
       const constraint = parse(text)
       expect(newestMatching(VERSIONS, constraint)).toBe(chosen)
@@ -116,22 +116,22 @@ describe('parseVersionConstraint', () => {
     },
   )
 
-  it.each(REFUSED)('refuses %j, as terraform does', (text) => {
+  it.each(REJECTED)('rejects the constraint %j, as terraform does', (text) => {
     expect(thrownBy(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
     expect(thrownBy(() => parseModuleVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
   })
 
-  it.each(['v1.2.3', '>= v1.0', '=  1.0', '>=\t1.2.3'])('takes %j of modules alone', (text) => {
+  it.each(['v1.2.3', '>= v1.0', '=  1.0', '>=\t1.2.3'])('accepts the constraint %j only for modules', (text) => {
     expect(thrownBy(() => parseVersionConstraint(text)).code).toBe('CONSTRAINT_INVALID')
     expect(newestMatching(VERSIONS, parseModuleVersionConstraint(text))).toBeDefined()
   })
 
-  it('accepts more than three numbers only for modules', () => {
+  it('accepts a version with more than three numbers only for modules', () => {
     expect(thrownBy(() => parseVersionConstraint('1.2.3.4')).code).toBe('CONSTRAINT_INVALID')
     expect(formatVersionConstraint(parseModuleVersionConstraint('~>1.2.3.4'))).toBe('~> 1.2.3.4')
   })
 
-  it('says which part is wrong, and what was meant', () => {
+  it('names the invalid part of a constraint, and suggests the right operator', () => {
     expect(thrownBy(() => parseVersionConstraint('>= 1.0, => 2.0')).message).toBe(
       'not a version constraint: ">= 1.0, => 2.0": "=>" is not an operator; did you mean ">="? (part 2 of 2)',
     )
@@ -139,8 +139,8 @@ describe('parseVersionConstraint', () => {
     expect(thrownBy(() => parseVersionConstraint('>= 1,')).message).toContain('a part is empty (part 2 of 2)')
   })
 
-  it('throws nothing but errors of ours, and what it takes prints to itself', () => {
-    const piece = fc.constantFrom(
+  it('throws only CONSTRAINT_INVALID, and a valid constraint survives formatting and parsing', () => {
+    const token = fc.constantFrom(
       '~>',
       '>=',
       '<',
@@ -161,7 +161,7 @@ describe('parseVersionConstraint', () => {
     )
     const text = fc.oneof(
       fc.string(),
-      fc.array(piece, { maxLength: 12 }).map((pieces) => pieces.join('')),
+      fc.array(token, { maxLength: 12 }).map((tokens) => tokens.join('')),
       constraintText,
     )
     fc.assert(
@@ -179,7 +179,7 @@ describe('parseVersionConstraint', () => {
     )
   })
 
-  it('is not slow with hostile text', () => {
+  it('handles huge, malicious constraints quickly', () => {
     const texts = ['~', '1', '1.', '>= 1,', ' ', '-', '\t', '1.0.0-a.', '1.0.0+', ',', 'v'].map((part) =>
       part.repeat(1_000_000 / part.length),
     )
@@ -209,7 +209,7 @@ const write = ([operator, numbers, count, suffix]: TermParts) =>
   `${operator}${operator === '' ? '' : ' '}${numbers.slice(0, count).join('.')}${suffix}`
 const constraintText = fc.array(term, { minLength: 1, maxLength: 4 }).map((terms) => terms.map(write).join(', '))
 
-/** Terraform's rules for providers, told again with the arithmetic of another library. */
+/** Terraform's rules for providers, reimplemented with the semver library. */
 function naiveTerm(candidate: Version, [operator, numbers, count, suffix]: TermParts): boolean {
   const [major, minor, patch] = numbers.map((number, index) => (index < count ? number : 0))
   const boundary = `${major}.${minor}.${patch}${suffix}`
@@ -227,8 +227,8 @@ function naiveTerm(candidate: Version, [operator, numbers, count, suffix]: TermP
   }[operator]
 }
 
-describe('satisfies', () => {
-  it('agrees with a naive model', () => {
+describe('satisfiesConstraint', () => {
+  it("matches versions like a simple reference implementation of Terraform's rules", () => {
     fc.assert(
       fc.property(version, fc.array(term, { minLength: 1, maxLength: 4 }), (candidate, terms) => {
         const exact = terms.some((each) => ['', '='].includes(each[0]) && naiveTerm(candidate, each))
@@ -240,7 +240,7 @@ describe('satisfies', () => {
     )
   })
 
-  it('lets every release in where nothing is said, and no pre-release', () => {
+  it('matches every release and no pre-release if there is no constraint', () => {
     expect(VERSIONS.filter((each) => satisfies(each, ANY_VERSION))).toEqual(
       VERSIONS.filter((each) => !each.includes('-')),
     )
@@ -249,8 +249,8 @@ describe('satisfies', () => {
   })
 })
 
-describe('intersect', () => {
-  it('wants what both want, for releases; and prints as one list of both', () => {
+describe('intersectConstraints', () => {
+  it('matches the releases that satisfy both constraints, and is formatted as one list', () => {
     fc.assert(
       fc.property(constraintText, constraintText, release, (a, b, candidate) => {
         const [left, right] = [parseVersionConstraint(a), parseVersionConstraint(b)]
@@ -262,7 +262,7 @@ describe('intersect', () => {
     )
   })
 
-  it('takes a pre-release that one of them names exactly and the other has in its range, as a list does', () => {
+  it('matches a pre-release that one constraint names exactly and the other has in its range', () => {
     const both = intersect(parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0'))
     expect(newestMatching(VERSIONS, both)).toBe('2.0.0-beta.1')
     expect(intersect(both, both)).toEqual(both)
@@ -270,8 +270,8 @@ describe('intersect', () => {
   })
 })
 
-describe('newestMatching', () => {
-  it('is the greatest of those that satisfy', () => {
+describe('newestMatchingVersion', () => {
+  it('returns the highest version that satisfies the constraint', () => {
     fc.assert(
       fc.property(fc.array(version, { maxLength: 8 }), constraintText, (versions, text) => {
         const constraint = parseVersionConstraint(text)
@@ -283,7 +283,7 @@ describe('newestMatching', () => {
 })
 
 describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => {
-  it('chooses the same versions of providers, and writes their constraints so', async () => {
+  it('terraform chooses the same provider versions, and writes the same constraints to the lock file', async () => {
     const rows: Choice[] = [...CHOICES, ...DIFFERENT_CHOICES.map(([text, chosen]): Choice => [text, chosen])]
     const chosen = rows.flatMap(([text, version, written], index) =>
       version === undefined ? [] : [{ name: `p${index}`, text, version, written }],
@@ -296,10 +296,10 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     for (const { name } of chosen) {
       const { body } = await zipArchive({ [`terraform-provider-${name}`]: Buffer.from('a provider') })
       const archive = await readAll(body)
-      const folder = join(mirror, 'registry.terraform.io/acme', name)
-      await mkdir(folder, { recursive: true })
+      const directory = join(mirror, 'registry.terraform.io/acme', name)
+      await mkdir(directory, { recursive: true })
       for (const each of VERSIONS) {
-        await writeFile(join(folder, `terraform-provider-${name}_${each}_${CURRENT_PLATFORM}.zip`), archive)
+        await writeFile(join(directory, `terraform-provider-${name}_${each}_${CURRENT_PLATFORM}.zip`), archive)
       }
     }
     const config = `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(mirror)}\n  }\n}\n`
@@ -315,7 +315,7 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     }
   })
 
-  it('chooses the same versions of modules', async () => {
+  it('terraform chooses the same module versions for the test constraints', async () => {
     await using origin = await startOrigin()
     const [host = ''] = origin.hosts
     const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# nothing\n') })
@@ -337,11 +337,11 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     await writeFile(join(terraform.dir, 'main.tf'), calls.join(''))
     const run = await terraform.run(['get'])
     const chosen = rows.map((_, index) => new RegExp(`aws (\\S+) for m${index}\\.\\.\\.`).exec(run.output)?.[1])
-    expect(chosen, run.output).toEqual(rows.map(([text, each]) => (NEWER.has(text) ? undefined : each)))
+    expect(chosen, run.output).toEqual(rows.map(([text, each]) => (NEWER_CLIENTS_ONLY.has(text) ? undefined : each)))
   })
 })
 
-it('finds the lowest version of every constraint that some version satisfies', () => {
+it('lowestPossibleVersion is at or below every version that satisfies the constraint', () => {
   const all = fc.sample(version, 2_000).sort(compareVersions)
   fc.assert(
     fc.property(constraintText, (text) => {

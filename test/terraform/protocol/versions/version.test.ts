@@ -37,7 +37,7 @@ describe('parseVersion', () => {
     ['1.0.0--', '1.0.0--'],
     ['1.0.20230101123456', '1.0.20230101123456'],
     ['12345678901234567890.0.0', '12345678901234567890.0.0'],
-  ])('reads %s as the clients do', (text, expected) => {
+  ])('parses the version %s as clients do', (text, expected) => {
     expect(parseVersion(text)).toBe(expected)
   })
 
@@ -59,12 +59,12 @@ describe('parseVersion', () => {
     '1.2.x',
     '１.0.0',
     'a'.repeat(200),
-  ])('is undefined for what is no version: %j', (text) => {
+  ])('rejects the invalid version %j', (text) => {
     expect(parseVersion(text)).toBeUndefined()
     expect(thrownBy(() => assertVersion(text)).code).toBe('INVALID_ADDRESS')
   })
 
-  it('is the identity on what it returns, for any text', () => {
+  it('parses versions idempotently, and agrees with assertVersion on any text', () => {
     const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9v.+-]{1,12}$/), version)
     fc.assert(
       fc.property(text, (input) => {
@@ -78,7 +78,7 @@ describe('parseVersion', () => {
     )
   })
 
-  it('takes no longer for a megabyte', () => {
+  it('handles a version of a megabyte within 2 s of CPU time', () => {
     for (const text of [
       '1'.repeat(1e6),
       '1.0.0-'.padEnd(1e6, 'a.'),
@@ -91,7 +91,7 @@ describe('parseVersion', () => {
 })
 
 describe('compareVersions', () => {
-  it('has the order of semver', () => {
+  it('orders versions as semver does', () => {
     fc.assert(
       fc.property(version, version, (a, b) => {
         const order = semver.compare(a, b)
@@ -101,7 +101,7 @@ describe('compareVersions', () => {
     )
   })
 
-  it('is total: 0 for equal texts only, and the same whichever comes first', () => {
+  it('defines a total order, in which only identical versions are equal', () => {
     const twins = [
       '1.0.0-01',
       '1.0.0-1',
@@ -136,12 +136,12 @@ describe('compareVersions', () => {
     expect(sortByVersion(twins, (each) => each)).toEqual(['1.0.0', '1.0.0+1', '1.0.0+2'])
   })
 
-  it('sorts a megabyte of versions at once', () => {
+  it('sorts 60,000 versions within 2 s of CPU time', () => {
     const many = Array.from({ length: 60_000 }, (_, n) => assertVersion(`${n % 7}.${(n * 7919) % 60_000}.0-rc.${n}`))
     expect(cpuMs(() => sortByVersion(many, (each) => each))).toBeLessThan(2000)
   })
 
-  it('orders numbers beyond 2^53 as it orders small ones', () => {
+  it('orders version numbers beyond 2^53 as it orders small ones', () => {
     const enlarge = (text: string) => assertVersion(text.replace(/^(\d+)\.(\d+)\.(\d+)/, '1$1.$2.98765432109876543$3'))
     const small = fc
       .tuple(fc.nat({ max: 3 }), fc.nat({ max: 3 }), fc.nat({ max: 9 }))
@@ -157,7 +157,7 @@ describe('compareVersions', () => {
     )
   })
 
-  it('compares numbers beyond 2^53 exactly', () => {
+  it('compares version numbers beyond 2^53 exactly', () => {
     expect(compareVersions(assertVersion('1.0.12345678901234567890'), assertVersion('1.0.12345678901234567891'))).toBe(
       -1,
     )
