@@ -54,8 +54,8 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
     'the %s configuration with `direct` uses it only for hosts that the mirror does not serve',
     async (client) => {
       const seen = requestsSeen(mirror).length
-      // The CLI cannot override a host's address, so a host block replaces discovery for the outside host. The block for
-      // the mirrored host points to a closed port, so init would fail if it queried that host directly.
+      // The CLI cannot override a host's address, so a host block replaces discovery for the outside host.
+      // The mirrored host's block points to a closed port, so init would fail if it queried that host directly.
       const cliConfig =
         print(client, { door: 'mirror', direct: true }, [HOST, HOST_WITH_PORT]) +
         hostConfig(OUTSIDE, outside.services()) +
