@@ -26,49 +26,60 @@ export async function findConcerns(
   visit: ConsoleVisit,
   { statistics, origins, rejections, jobs }: Findings,
 ): Promise<Concern[]> {
-  const concerns: Concern[] = []
-  for (const { host, health, lastError } of origins) {
-    if (health !== 'failing' && health !== 'backingOff') continue
-    const title = `${host} is ${health === 'failing' ? 'failing' : 'limiting requests'}`
-    concerns.push({
-      severity: 'bad',
-      title,
-      text: lastError?.error ?? '',
-      link: { label: 'See origins', href: '#origins' },
-    })
-  }
-  for (const { host, key } of origins) {
-    if (!key?.warning) continue
-    concerns.push({
-      severity: key.isUsable ? 'warn' : 'bad',
-      title: key.isUsable ? `The signing key of ${host} expires soon` : `${host} cannot serve new provider versions`,
-      text: `${key.warning}. Renew or replace the key, then send SIGHUP to the mirror.`,
-    })
-  }
-  const recent = rejections.filter(({ lastAt }) => visit.now - lastAt < RECENT_MS)
-  const storage = recent.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
-  if (storage !== undefined)
-    concerns.push({
-      severity: 'bad',
-      title: 'Storage failed in the last 24 hours',
-      text: storage.message,
-    })
   const { reload, accessWarnings = [] } = statistics
-  if (reload?.error)
-    concerns.unshift({
-      severity: 'bad',
-      title: 'The last configuration change was rejected, so the previous tokens and policies still apply',
-      text: reload.error,
-    })
-  if (reload?.needsRestart.length)
-    concerns.push({ severity: 'warn', title: 'Changed settings need a restart', text: reload.needsRestart.join(', ') })
-  const unverified = recent.filter(({ code }) => (REFUSALS as readonly string[]).includes(code))
-  for (const [item, { code, lastAt }] of new Map(
-    unverified.sort((a, b) => a.lastAt - b.lastAt).map((each) => [each.item, each]),
-  )) {
+  const recent = rejections.filter(({ lastAt }) => visit.now - lastAt < RECENT_MS)
+  const alerts = [
+    ...checkRejectedReload(reload),
+    ...origins.flatMap(checkOriginHealth),
+    ...origins.flatMap(checkSigningKey),
+    ...checkStorage(recent),
+    ...checkPendingRestart(reload),
+    ...(await checkVerificationFailures(visit, recent)),
+    ...checkLatestJobs(jobs, visit.now),
+    ...accessWarnings.map(toAccessRuleAlert),
+  ]
+  return alerts.sort((a, b) => Number(b.severity === 'bad') - Number(a.severity === 'bad'))
+}
+
+function checkRejectedReload(reload: Fixed<Statistics['reload']>): Concern[] {
+  if (!reload?.error) return []
+  const title = 'The last configuration change was rejected, so the previous tokens and policies still apply'
+  return [{ severity: 'bad', title, text: reload.error }]
+}
+
+function checkOriginHealth({ host, health, lastError }: Fixed<OriginState>): Concern[] {
+  if (health !== 'failing' && health !== 'backingOff') return []
+  const title = `${host} is ${health === 'failing' ? 'failing' : 'limiting requests'}`
+  return [{ severity: 'bad', title, text: lastError?.error ?? '', link: { label: 'See origins', href: '#origins' } }]
+}
+
+function checkSigningKey({ host, key }: Fixed<OriginState>): Concern[] {
+  if (!key?.warning) return []
+  const text = `${key.warning}. Renew or replace the key, then send SIGHUP to the mirror.`
+  return key.isUsable
+    ? [{ severity: 'warn', title: `The signing key of ${host} expires soon`, text }]
+    : [{ severity: 'bad', title: `${host} cannot serve new provider versions`, text }]
+}
+
+function checkStorage(rejections: Fixed<Rejection[]>): Concern[] {
+  const failure = rejections.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
+  if (failure === undefined) return []
+  return [{ severity: 'bad', title: 'Storage failed in the last 24 hours', text: failure.message }]
+}
+
+function checkPendingRestart(reload: Fixed<Statistics['reload']>): Concern[] {
+  if (!reload?.needsRestart.length) return []
+  return [{ severity: 'warn', title: 'Changed settings need a restart', text: reload.needsRestart.join(', ') }]
+}
+
+async function checkVerificationFailures(visit: ConsoleVisit, rejections: Fixed<Rejection[]>): Promise<Concern[]> {
+  const failures = rejections.filter(({ code }) => (REFUSALS as readonly string[]).includes(code))
+  const latestByItem = new Map(failures.sort((a, b) => a.lastAt - b.lastAt).map((each) => [each.item, each]))
+  const alerts: Concern[] = []
+  for (const [item, { code, lastAt }] of latestByItem) {
     const isChanged = code === 'RELEASE_CHANGED'
     if (isChanged && (await isReplaced(visit, item, lastAt))) continue
-    concerns.push({
+    alerts.push({
       severity: isChanged ? 'warn' : 'bad',
       title: `${shortName(visit, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
       text: isChanged
@@ -77,24 +88,28 @@ export async function findConcerns(
       link: { label: 'See why', href: consoleLink('item', { q: item }) },
     })
   }
-  // Only the latest finished job of each kind counts.
-  for (const [job] of Map.groupBy(
-    jobs.filter(({ finishedAt }) => finishedAt),
-    ({ kind }) => kind,
-  ).values()) {
-    if (job === undefined || visit.now - Date.parse(job.finishedAt ?? '') > RECENT_MS) continue
+  return alerts
+}
+
+/** Only the latest finished job of each kind counts. `jobs` must be sorted newest first. */
+function checkLatestJobs(jobs: Fixed<Job[]>, now: number): Concern[] {
+  const finished = jobs.filter(({ finishedAt }) => finishedAt)
+  const alerts: Concern[] = []
+  for (const [job] of Map.groupBy(finished, ({ kind }) => kind).values()) {
+    if (job === undefined || now - Date.parse(job.finishedAt ?? '') > RECENT_MS) continue
     if (job.state !== 'failed' && countFailures(job) === 0) continue
-    const text = job.reason ?? `${formatCount(countFailures(job), 'item')} of ${job.progress.total} failed`
-    concerns.push({
+    alerts.push({
       severity: 'warn',
       title: `The last ${job.kind} job had failures`,
-      text,
+      text: job.reason ?? `${formatCount(countFailures(job), 'item')} of ${job.progress.total} failed`,
       link: { label: 'See job', href: consoleLink('job', { id: job.id }) },
     })
   }
-  for (const text of accessWarnings)
-    concerns.push({ severity: 'warn', title: 'An access rule may not work as intended', text })
-  return concerns.sort((a, b) => Number(b.severity === 'bad') - Number(a.severity === 'bad'))
+  return alerts
+}
+
+function toAccessRuleAlert(text: string): Concern {
+  return { severity: 'warn', title: 'An access rule may not work as intended', text }
 }
 
 /** True if an operator has purged the first copy or accepted the new files since the change was noticed. */
