@@ -1,4 +1,4 @@
-# The image: see docs/install.md. A release names the base by its digest:
+# See docs/install.md. A release pins the base image by its digest:
 #   docker build --build-arg BASE=node:24-trixie-slim@sha256:… --build-arg VERSION=… --build-arg REVISION=… .
 ARG BASE=node:24-trixie-slim
 
@@ -11,15 +11,15 @@ COPY deploy ./deploy
 COPY docs ./docs
 COPY packaging ./packaging
 COPY src ./src
-# What `terramirror --version` tells.
+# Shown by `terramirror --version`.
 ARG REVISION
-# The program with all that it needs: no package is installed in the image.
+# Bundles all dependencies, so the final image installs no npm package.
 RUN node packaging/application.ts /app
 
 FROM ${BASE}
 # git, openssh-client: for modules from git. ca-certificates: the public roots that clients get together with our own.
-# tini: the first process of a container has to wait for those whose parent has ended, such as the helpers of a stopped git.
-# /usr/local/bin/terramirror: the command for `docker exec` and CI jobs. It is no shell script, because sh drops some variables.
+# tini: reaps orphaned processes, such as the helpers of a killed git.
+# /usr/local/bin/terramirror: for `docker exec` and CI jobs. Not a shell script, because sh drops some variables.
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates git openssh-client tini \
  && rm -rf /var/lib/apt/lists/* \
@@ -40,7 +40,7 @@ LABEL org.opencontainers.image.title="Terramirror" \
       org.opencontainers.image.revision="${REVISION}"
 # Without the limit, each new thread leaves memory behind in another arena of glibc.
 ENV NODE_ENV=production MALLOC_ARENA_MAX=2
-# Any other user works too, if its group is 0: the data folder is open to that group.
+# Any other user works too, if its group is 0: that group can write to the data directory.
 USER 65532:0
 WORKDIR /etc/terramirror
 VOLUME ["/data"]

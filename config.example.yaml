@@ -18,7 +18,7 @@ listen:
   #trustedProxies: [10.0.0.0/8] # reverse proxies whose X-Forwarded-For header is trusted for the log
   #dualStack: true # with host 0.0.0.0, accept IPv6 connections too
   #behindTlsProxy: true # a reverse proxy has the certificate for publicUrl, so the mirror's does not need that name
-  # auto creates a private certificate authority (CA) at the first start. Clients trust ca.pem in dataDir/trust (or ca-bundle.pem,
+  # auto creates a private CA at the first start. Clients trust ca.pem in dataDir/trust (or ca-bundle.pem,
   # which also has the public roots). The certificate covers localhost, this machine's name, listen.host and publicUrl.
   tls: auto
   # auto: true is the long form of auto; names lists additional names and addresses that clients use.
@@ -34,7 +34,7 @@ listen:
 dataDir: ./data # archives, checksums, signatures and records; safe to copy
 #stateDir: ./data/state # TLS keys and other private state; never share it between instances; default: state in dataDir
 mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
-#trustedExportKeys: [./export-keys.asc] # accept only imports and seeds that one of these OpenPGP keys signed; files, or armored keys
+#trustedExportKeys: [./export-keys.asc] # one must sign each import and seed; OpenPGP files or armored keys
 # A sidecar in an air-gapped subnet has either a seed or a parent; see docs/sidecar.md.
 #seed: /seed # an export, or a directory of exports, to import before the mirror is ready; implies mode: sealed
 #parent: # another Terramirror, from which everything is fetched
@@ -69,7 +69,7 @@ origins:
     #caFile: ./acme-ca.pem # trusted in addition to the public roots, for this origin and the hosts that it links to
     #allowPrivateAddresses: true # allow private addresses for this origin and the hosts that it links to; default false
     #allowedHosts: ["*.acme.example"] # the hosts that this origin may link to; default: any public host
-    #allowHttp: true # allow plain http for services (set them above) and the origin's links; discovery is always https; default false
+    #allowHttp: true # allow plain http for services (above) and links, but never for discovery; default false
   #tf.acme.example:
     #filesystem: ./in-house # your own providers and modules, see docs/in-house.md; the host needs no DNS entry
     #keys: ./release.asc # public keys of the publishers, who must then sign; default: the mirror signs
@@ -134,15 +134,18 @@ archives:
   #minFree: 5GB # evict archives to keep this much free, even if other programs fill the disk; default: no limit
   maxArchiveSize: 2GB # larger archives are rejected; for modules, this limits the packed and the unpacked size
   recheckAfter: 24h # a cached archive is hashed again before it is served if the last check is older than this
-  delivery: verified # send an uncached archive once it is verified; progressive: stream it, and hold back the last 64 KB until then
-  uncompressed: false # also serve /providers-uncompressed/; lock files need their platform's h1: there, which "terramirror lock" adds
+  # verified sends an uncached archive once it is verified. progressive streams it, but holds back the last 64 KB.
+  delivery: verified
+  # Also serves /providers-uncompressed/. Lock files need their platform's h1: there, which "terramirror lock" adds.
+  uncompressed: false
 
 # How providers are verified, unless their origin overrides it.
 verification:
   signatures: required # required: the origin must list signing keys; whenListed: if it lists none, checksums are enough
   expiredKeys: accept # accept: the key must have been valid at the time of signing; refuse: reject expired keys
 
-# High availability: several replicas share an S3 bucket, see docs/high-availability.md. Credentials come from the environment or a role.
+# High availability: several replicas share an S3 bucket, see docs/high-availability.md.
+# Credentials come from the environment or a role.
 #shared:
   #bucket: terramirror/prod # BUCKET or BUCKET/PREFIX
   #key: ${file:./shared-key} # the same on all replicas; `terramirror token --key` prints one
@@ -164,7 +167,7 @@ verification:
   #anonymous: refuse # or the policy for clients without known credentials
   #tokens: # "terramirror token NAME" creates one
     #payments: # the token's name in the log
-      #sha256: 9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c # the token's hash; the token itself is not stored
+      #sha256: 9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c # only the token's hash is stored
       #policy: payments # one of policies; default: only the global policy applies
       #expires: 2027-06-30 # its last day, in UTC
       #revoked: false # true: reject the token, and tell the client that it was revoked
@@ -205,12 +208,12 @@ verification:
   #minimumAge: 3d # a version is hidden until it is this old
   #minimumAgeFor: { "*/hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions
   #preReleases: false # hides versions such as 6.0.0-beta1
-  #signers: { "*/hashicorp/*": ["34365D9472D7468F", "0C0AF313E5FD9F80"] } # these providers must be signed by one of these keys
+  #signers: { "*/hashicorp/*": ["34365D9472D7468F", "0C0AF313E5FD9F80"] } # one of these keys must sign
   #enforce: true # false: hides nothing, and reports what it would hide
 
 # Named policies for the clients in auth, with the same settings as policy. Both policies must allow an item.
 #policies:
-  #payments: { providers: { include: ["*/hashicorp/*"] } } # denies by default: add modules: {} or git: {} to allow those
+  #payments: { providers: { include: ["*/hashicorp/*"] } } # denies by default; add modules: {} or git: {} if needed
   #all: { providers: {}, modules: {}, git: {}, programs: {} } # everything that the global policy allows
 
 # Recommended with auth or a policy. Among other things, warnings about access rules become errors: see docs/access.md.
@@ -239,8 +242,7 @@ admin:
   #every: 1h # the interval between checks
   #maxPercent: 10 # the share of archives.maxSize for items that no client has used yet
 
-# Cached archives are hashed again in the background, and damaged or missing ones fetched again. `terramirror verify` does it
-# now.
+# Rehashes cached archives in the background, and refetches damaged or missing ones. `terramirror verify` does it now.
 verify:
   every: 7d # or off
   rate: 50MB # the maximum to read per second

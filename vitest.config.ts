@@ -1,3 +1,5 @@
+import { globSync } from 'node:fs'
+import { sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
@@ -17,9 +19,38 @@ const SLOW_DIRECTORIES = [
 ]
 const SLOW = [...SLOW_DIRECTORIES.map((name) => `test/${name}/**/*.test.ts`), 'test/**/*.slow.test.ts']
 
+/** Files that use larger inputs or more cases in `npm run test:large`. */
+const LARGE = [
+  'test/client/login.slow.test.ts',
+  'test/client/prepare.slow.test.ts',
+  'test/operator/e2e/weekly-transfers/**/*.test.ts',
+  'test/server/chaos/**/*.test.ts',
+  'test/server/e2e/clients/as-direct.test.ts',
+  'test/server/e2e/clients/big-provider.test.ts',
+  'test/server/e2e/modules/large.test.ts',
+  'test/server/e2e/resources/memory.test.ts',
+  'test/server/e2e/resources/overload.test.ts',
+  'test/server/e2e/resources/space-eviction.test.ts',
+  'test/server/fleet/memory.test.ts',
+  'test/server/fleet/minio.test.ts',
+  'test/server/fleet/seaweedfs.test.ts',
+  'test/server/in-house/clients.slow.test.ts',
+  'test/server/interleavings/**/*.test.ts',
+  'test/terraform/registry-data/**/*.test.ts',
+  'test/terraform/verify/hash-parity.slow.test.ts',
+  'test/terraform/verify/package-safety.test.ts',
+]
+/** The files of `npm run test:package`, `test:image` and `test:windows`, which take minutes or need root. */
+const PACKAGING = new Map([
+  ['package', ['test/packaging/package.long.test.ts', 'test/packaging/install.test.ts']],
+  ['image', ['test/packaging/image.long.test.ts']],
+  ['windows', ['test/packaging/windows.long.test.ts']],
+])
+const FILES_BY_MODE = new Map([['slow', SLOW], ['large', LARGE], ...PACKAGING])
+
 /** The npm scripts pass `--mode`, because shells differ in how they set a variable. */
-const { mode } = parseArgs({ options: { mode: { type: 'string' } }, strict: false }).values
-if (mode === 'packaging') process.env.PACKAGING = '1'
+const mode = String(parseArgs({ options: { mode: { type: 'string' } }, strict: false }).values.mode ?? 'all')
+if (PACKAGING.has(mode)) process.env.PACKAGING = '1'
 if (mode === 'large') process.env.HEAVY = '1'
 /** `quick` for `npm test`, `slow` for `npm run test:slow`. Otherwise both tiers run. */
 const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
@@ -34,7 +65,7 @@ const LONG = [
   'test/packaging/install.test.ts',
 ]
 
-/** What OpenTofu is tried with: where it can differ from Terraform. All other tests run once, with the first client. */
+/** Repeated with OpenTofu, which can differ from Terraform here. Other tests run once, with the first client. */
 const CLIENT_TESTS = [
   'test/server/access/clients.slow.test.ts',
   'test/server/access/printed-forms.slow.test.ts',
@@ -46,7 +77,7 @@ const CLIENT_TESTS = [
   'test/docs/troubleshooting.test.ts',
 ]
 
-/** What a second version of Terraform is tried with: where versions differ. */
+/** Repeated with each additional version of Terraform. */
 const VERSION_TESTS = [
   'test/server/access/clients.slow.test.ts',
   'test/server/e2e/clients/as-direct.test.ts',
@@ -66,8 +97,7 @@ class LongFirst extends BaseSequencer {
   }
 }
 
-const ofEachTest = {
-  // Minutes, or root: `npm run test:package` and `npm run test:image`.
+const projectOptions = {
   exclude: [
     ...(process.env.PACKAGING === undefined ? ['test/packaging/**/*.long.test.ts'] : []),
     ...(tier === 'quick' ? SLOW : []),
@@ -75,13 +105,13 @@ const ofEachTest = {
   setupFiles: ['test/property-seed.ts', 'test/working-directory.ts', 'test/without-public-roots.ts'],
   testTimeout: 120_000,
   hookTimeout: 120_000,
-  // Waiting for what comes by itself is no measure of time: a busy machine may need long.
+  // Generous, because a busy machine must not fail a test.
   expect: { poll: { timeout: 30_000 } },
   // Modules are loaded once for each worker, not for each file: no file changes what another one sees.
   isolate: false,
 }
 
-const include = tier === 'slow' ? SLOW : ['test/**/*.test.ts']
+const include = FILES_BY_MODE.get(mode) ?? ['test/**/*.test.ts']
 // The repetitions with other clients belong to the slow tier.
 const otherClients = tier === 'quick' ? [] : findClients().slice(1)
 
@@ -94,12 +124,23 @@ export default defineConfig({
     sequence: { sequencer: LongFirst },
     // More than two cores, because end-to-end tests often wait.
     maxWorkers: tier === 'slow' ? 4 : 3,
+    coverage: { include: ['src/**/*.ts'], reporter: ['text-summary', 'html'], reportOnFailure: true },
     globalSetup: ['test/environment.ts', 'test/built-programs.ts'],
-    projects: [{ test: { ...ofEachTest, name: 'all', include } }, ...otherClients.map(clientProject)],
+    projects: [{ test: { ...projectOptions, name: 'all', include } }, ...otherClients.map(clientProject)],
   },
 })
 
 function clientProject({ name, product, program }: Client): TestProjectInlineConfiguration {
   const env = { [CLIENT_PROGRAM]: program }
-  return { test: { ...ofEachTest, name, include: product === 'OpenTofu' ? CLIENT_TESTS : VERSION_TESTS, env } }
+  const repeated = new Set(findFiles(product === 'OpenTofu' ? CLIENT_TESTS : VERSION_TESTS))
+  return { test: { ...projectOptions, name, include: findFiles(include).filter((file) => repeated.has(file)), env } }
+}
+
+/** @throws Error if a pattern matches nothing, so that a renamed file cannot silently drop out of a list */
+function findFiles(patterns: readonly string[]): string[] {
+  return patterns.flatMap((pattern) => {
+    const files = globSync(pattern, { cwd: import.meta.dirname })
+    if (files.length === 0) throw new Error(`No file matches ${pattern}. Update the list in vitest.config.ts.`)
+    return files.map((file) => file.replaceAll(sep, '/'))
+  })
 }

@@ -50,12 +50,12 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
     denies: (to) => /^server\/(store\/disk|upstream)\//.test(to) && !UPSTREAM_INTERFACES.test(to),
   },
   {
-    promise: 'use cases and the layers below them know nothing of the configuration and of TLS',
+    promise: 'use cases and the layers below them import neither the configuration nor TLS',
     from: /^server\/(operations|mirror|cache|upstream|store|policy)\//,
     denies: (to) => /^(config|base\/tls)\//.test(to),
   },
   {
-    promise: 'only a fleet knows the bucket',
+    promise: 'use cases and routes import neither the fleet nor the bucket',
     from: /^server\/(cache|mirror|operations|http|admin)\//,
     denies: (to) => /^server\/(fleet|store\/bucket)\//.test(to),
   },
@@ -67,7 +67,7 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
       /^server\/(upstream|policy|access\/(?!gate)|store\/(?!blob-store|journal))/.test(to),
   },
   {
-    promise: 'the store knows nothing of Terraform',
+    promise: 'the store imports only from base',
     from: /^server\/store\//,
     denies: (to) => !/^(base|server\/store)\//.test(to),
   },
@@ -104,11 +104,11 @@ const imports = files
   .filter(({ from, to }) => directoryOf(from) !== directoryOf(to))
 
 describe('the parts', () => {
-  it('are all that is in src', () => {
+  it('every entry of src has an import rule', () => {
     expect(Object.keys(PARTS).sort()).toEqual([...new Set(files.map(partOf))].sort())
   })
 
-  it('import only what they may', () => {
+  it('each part imports only the parts that its rule allows', () => {
     expect(imports).toContainEqual({ from: 'terramirror.ts', to: 'main.ts' })
     const mayImport = (from: string, to: string) => from === to || PARTS[from]?.includes(to)
     expect(imports.filter(({ from, to }) => !mayImport(partOf(from), partOf(to)))).toEqual([])
@@ -121,17 +121,17 @@ describe('the parts', () => {
 })
 
 describe("the server's layers", () => {
-  it('are all that is in src/server', () => {
+  it('every directory of src/server belongs to a layer', () => {
     expect(LAYERS.flat().sort()).toEqual(readdirSync(join(ROOT, 'src/server')).sort())
   })
 
-  it('are drawn in docs/internals/architecture.md', () => {
+  it('the diagram in docs/internals/architecture.md matches the layers', () => {
     const [, picture = ''] =
       /## Layers.*?```\n(.*?)\n```/s.exec(readFileSync(join(ROOT, 'docs/internals/architecture.md'), 'utf8')) ?? []
     expect(picture.split('\n').map((line) => line.replace(/ {3,}.*/, '').split('  '))).toEqual(LAYERS)
   })
 
-  it('import only downward', () => {
+  it('a layer imports only from lower layers', () => {
     const inside = imports.filter(({ from, to }) => partOf(from) === 'server' && partOf(to) === 'server')
     expect(inside.filter(({ from, to }) => layerOf(to) <= layerOf(from))).toEqual([])
   })
@@ -144,12 +144,12 @@ describe('dependencies', () => {
     Object.keys(manifest[kind] ?? {}).map((name) => ({ kind, name })),
   )
 
-  it.each(names)('$name ($kind) has its reason in docs/internals/dependencies.md', ({ name }) => {
+  it.each(names)('$name ($kind) is explained in docs/internals/dependencies.md', ({ name }) => {
     const types = name.startsWith('@types/') && page.includes('`@types/*`')
     expect(types || new RegExp(`(^|[\\s|])${name}(?=[\\s,|(]|$)`, 'm').test(page)).toBe(true)
   })
 
-  it('the page names no package that is gone', () => {
+  it('docs/internals/dependencies.md lists no removed package', () => {
     const rows = [...page.matchAll(/^\| (?!package|---)([^|]+)\|/gm)].flatMap(([, cell = '']) => cell.split(','))
     const listed = rows.map((name) => name.replace(/\(.*\)/, '').trim())
     expect(names.map(({ name }) => name)).toEqual(expect.arrayContaining(listed))

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 
 /** A command line client that tests run. */
 export interface Client {
-  /** As people say it, e.g. `OpenTofu 1.11.5`. */
+  /** For example, `OpenTofu 1.11.5`. */
   readonly name: string
   readonly product: 'Terraform' | 'OpenTofu'
   readonly version: string
@@ -13,16 +13,13 @@ export interface Client {
   readonly program: string
 }
 
-/** The variable that names the program of the client that the end-to-end tests of this process run. */
+/** The environment variable with the path of the client for this process's end-to-end tests. */
 export const CLIENT_PROGRAM = 'TERRAMIRROR_TEST_CLIENT'
 
-/** Where `test/install-clients.sh` puts clients, a folder each. */
+/** Where `test/install-clients.sh` installs clients, each in its own directory. */
 const INSTALLED = fileURLToPath(new URL('../build/clients', import.meta.url))
 
-/**
- * The first `terraform` on the PATH, then every other version of `terraform` and `tofu` there and below `build/clients`.
- * Empty if there is none.
- */
+/** The first `terraform` on the PATH, then each other version of `terraform` and `tofu` that `findPrograms` finds. */
 export function findClients(): Client[] {
   const found = new Map<string, Client>()
   for (const program of [...findPrograms('terraform'), ...findPrograms('tofu')]) {
@@ -51,17 +48,17 @@ export function usablePath(): string[] {
     .filter((path) => isAbsolute(path) && !/\/(shims|\.(tf|tofu|tg)env\/bin)$/.test(path) && existsSync(`${path}/.`))
 }
 
-/** Paths of a program: in the folders of the PATH, then below `build/clients`. */
+/** The paths of a program: on the PATH, then below `build/clients`. */
 export function findPrograms(name: string): string[] {
   const installed = globSync('*/bin', { cwd: INSTALLED }).sort()
-  return [...usablePath(), ...installed.map((folder) => join(INSTALLED, folder))]
-    .map((folder) => join(folder, name))
+  return [...usablePath(), ...installed.map((directory) => join(INSTALLED, directory))]
+    .map((directory) => join(directory, name))
     .filter(isProgram)
 }
 
 /**
- * Asks a program which client it is.
- * @throws Error if it does not run, or is neither Terraform nor OpenTofu
+ * Runs `PROGRAM version`.
+ * @throws Error if that fails, or the program is neither Terraform nor OpenTofu
  */
 export function describeClient(program: string): Client {
   const text = execFileSync(program, ['version'], {

@@ -14,36 +14,35 @@ import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.t
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const terraform = terraformAvailable()
 
-let folder: string
+let directory: string
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'test-demo-'))
-  // As `npm run demo` does first: it starts what is built.
+  directory = await mkdtemp(join(tmpdir(), 'test-demo-'))
+  // The demo starts the built program, so `npm run demo` builds first too.
   execFileSync(process.execPath, ['--run', 'build'], { cwd: ROOT, stdio: 'inherit' })
 })
 
-afterAll(() => rm(folder, { recursive: true, force: true }))
+afterAll(() => rm(directory, { recursive: true, force: true }))
 
-/** A run of the demo with a temporary folder and a PATH of its own. */
+/** A run of the demo with its own temporary directory and PATH. */
 interface Run {
   readonly child: ChildProcess
-  /** What it leaves behind in its temporary folder. */
   readonly tempDir: string
   output(): string
-  /** Waits for the end; its exit code. */
+  /** Waits for the exit code. */
   code(): Promise<number | null>
-  /** Waits until the output has a text. */
+  /** Waits until the output contains `text`. */
   until(text: string): Promise<void>
 }
 
-/** Starts the demo with nothing on the path but a shell and the given programs: name to path, or to a script. */
+/** Starts the demo with only a shell and `programs` on the PATH. Each value is a path or the text of a script. */
 async function startDemo(
   args: readonly string[],
   programs: Readonly<Record<string, string>> = {},
   env: Readonly<Record<string, string>> = { LANG: 'C' },
 ): Promise<Run> {
-  const place = await mkdtemp(join(folder, 'run-'))
-  const [binDir, tempDir] = [join(place, 'bin'), join(place, 'tmp')]
+  const runDir = await mkdtemp(join(directory, 'run-'))
+  const [binDir, tempDir] = [join(runDir, 'bin'), join(runDir, 'tmp')]
   for (const dir of [binDir, tempDir]) await mkdir(dir)
   for (const [name, program] of Object.entries({ sh: '/bin/sh', ...programs })) {
     if (program.startsWith('#!')) await writeFile(join(binDir, name), program, { mode: 0o755 })
@@ -69,7 +68,7 @@ async function startDemo(
   }
 }
 
-/** The processes that the output names are gone. */
+/** Asserts that the processes named in the output have exited. */
 function expectProcessesGone(output: string): void {
   const pids = [...output.matchAll(/process (\d+)/g)].map(([, pid]) => Number(pid))
   for (const pid of pids) expect(() => process.kill(pid, 0)).toThrow('ESRCH')
@@ -83,11 +82,11 @@ describe('the demo without terraform and tofu on the path', () => {
   let run: Run
   let code: number | null
   beforeAll(async () => {
-    run = await startDemo(['--svg', join(folder, 'demo.svg')])
+    run = await startDemo(['--svg', join(directory, 'demo.svg')])
     code = await run.code()
   })
 
-  test('asks the mirror itself, says so, and succeeds', () => {
+  test('acts as the client itself, says so, and succeeds', () => {
     expect(run.output()).toContain('client    this program itself (neither terraform nor tofu is on the path)')
     expect(run.output()).toMatch(
       /get https:\/\/localhost:\d+\/providers\/registry\.example\.test\/acme\/gadget\/0\.3\.0\.json/,
@@ -96,19 +95,19 @@ describe('the demo without terraform and tofu on the path', () => {
     expect(code).toBe(0)
   })
 
-  test('leaves no process and no folder', async () => {
+  test('leaves no process or directory behind', async () => {
     expectProcessesGone(run.output())
     expect(run.output()).toMatch(/process \d+/)
     expect(await readdir(run.tempDir)).toEqual([])
   })
 
-  test('draws in plain ASCII where the locale has no more, and without colours where there is no terminal', () => {
+  test('prints plain ASCII in the C locale, and no colors without a terminal', () => {
     expect(run.output()).toMatch(/^[\n\x20-\x7e]+$/)
     expect(run.output()).toContain('| Terramirror |')
   })
 
-  test('draws the same output into a file', async () => {
-    const svg = await readFile(join(folder, 'demo.svg'), 'utf8')
+  test('writes the same output to an SVG file with --svg', async () => {
+    const svg = await readFile(join(directory, 'demo.svg'), 'utf8')
     const [, keyId = 'none'] = /acme\/widget 1\.0\.0 by key (\w+)/.exec(run.output()) ?? []
     expect(svg).toContain(keyId)
     expect(svg).toContain('>Terramirror</text>')
@@ -126,7 +125,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     kept = /^ {2}kept: (.*)$/m.exec(run.output())?.[1] ?? run.tempDir
   })
 
-  test('succeeds, and keeps nothing but the folder that it names', async () => {
+  test('succeeds with --keep, and leaves only the directory that it prints', async () => {
     expect(code, run.output()).toBe(0)
     expect((await readdir(run.tempDir)).map((name) => join(run.tempDir, name))).toEqual([kept])
     expectProcessesGone(run.output())
@@ -148,7 +147,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     },
   )
 
-  test('states the hashes and sizes of the bytes that are held, and the hashes that terraform locks', async () => {
+  test('prints the real hashes and sizes of the cached archives, and the hashes in the lock file', async () => {
     const records = join(kept, 'data/records/providers')
     let archives = 0
     for await (const path of glob('*/*/*/versions/*/archives/*.json', { cwd: records })) {
@@ -168,7 +167,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     for (const hash of locked) expect(run.output()).toContain(`  ${hash}\n`)
   })
 
-  test('counts what each side asked, and shows why the falsified version was refused', () => {
+  test('prints request counts, and why the tampered version was rejected', () => {
     expect(run.output()).toContain('asked     2 index.json, 2 VERSION.json, 2 archive (HEAD), 2 archive')
     expect(run.output()).toMatch(
       /fetched {3}1 discovery, \d version list, 6 download, 2 SHA256SUMS, 2 signature, 2 archive/,
@@ -177,12 +176,12 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     expect(run.output()).toContain('bad response code: 502')
   })
 
-  test('draws nothing when it shall be plain', () => {
+  test('draws no boxes with --plain', () => {
     expect(run.output()).not.toContain('┌')
     expect(run.output()).toContain('✔')
   })
 
-  test('fails when the mirror loses what it holds before the second installation', async () => {
+  test('fails if the mirror loses its cache before the second installation', async () => {
     const losesBlobs = `#!/bin/sh\ncase "$PWD" in */second) /bin/rm -rf ../data/blobs/sha256 ;; esac\nexec ${terraform} "$@"\n`
     const broken = await startDemo([], { terraform: losesBlobs })
     expect(await broken.code()).toBe(1)
@@ -192,12 +191,12 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
   })
 })
 
-describe('the demo with a program in the place of tofu', () => {
-  /** Says that it is OpenTofu 1.10.0; what else it does is `action`. */
+describe('the demo with a fake tofu', () => {
+  /** A script that reports the version 1.10.0, and runs `action` for any other command. */
   const tofu = (action: string) =>
     `#!/bin/sh\nif [ "$1" = version ]; then echo '{"terraform_version":"1.10.0"}'; else ${action}; fi\n`
 
-  test('one that says that it installed, and did not, is not believed', async () => {
+  test('fails if the client reports success but installs nothing', async () => {
     const run = await startDemo([], { tofu: tofu("echo '- Installed all'") })
     expect(await run.code()).toBe(1)
     expect(run.output()).toContain('client    OpenTofu 1.10.0')
@@ -207,8 +206,8 @@ describe('the demo with a program in the place of tofu', () => {
     expectProcessesGone(run.output())
   })
 
-  test('Ctrl-C while it runs ends it too, leaves nothing, and the exit code is 130', async () => {
-    const pidFile = join(folder, 'tofu.pid')
+  test('Ctrl-C stops the running client, cleans up, and exits with code 130', async () => {
+    const pidFile = join(directory, 'tofu.pid')
     const run = await startDemo([], { tofu: tofu(`echo $$ >'${pidFile}'; exec /bin/sleep 60`) })
     await expect.poll(() => readFile(pidFile, 'utf8').catch(() => ''), { timeout: 50_000 }).toMatch(/\n$/)
     run.child.kill('SIGINT')
@@ -218,21 +217,24 @@ describe('the demo with a program in the place of tofu', () => {
   })
 })
 
-test.each(['--- 1. Start', '$ kill'])('Ctrl-C after "%s" leaves nothing, and the exit code is 130', async (text) => {
-  const run = await startDemo([])
-  await run.until(text)
-  run.child.kill('SIGINT')
-  expect(await run.code()).toBe(130)
-  expect(await readdir(run.tempDir)).toEqual([])
-  expectProcessesGone(run.output())
-})
+test.each(['--- 1. Start', '$ kill'])(
+  'Ctrl-C after the demo prints "%s" cleans up and exits with code 130',
+  async (text) => {
+    const run = await startDemo([])
+    await run.until(text)
+    run.child.kill('SIGINT')
+    expect(await run.code()).toBe(130)
+    expect(await readdir(run.tempDir)).toEqual([])
+    expectProcessesGone(run.output())
+  },
+)
 
 describe('the command line of the demo', () => {
   test.each([
     ['--help', 0, 'Usage: npm run demo'],
     ['--halp', 2, "Unknown option '--halp'"],
     ['again', 2, "Unexpected argument 'again'"],
-  ])('%s: exit code %i', async (option, code, text) => {
+  ])('the argument %s exits with code %i', async (option, code, text) => {
     const run = await startDemo([option])
     expect(await run.code()).toBe(code)
     expect(run.output()).toContain(text)

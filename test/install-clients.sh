@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the clients and S3 servers that the slow tests use, Node.js 20 and actionlint, each in its own directory below build/clients.
+# Installs the programs that the tests use, each in its own directory below build/clients.
 # Needs micromamba. A program that is already installed is kept.
 set -euo pipefail
 cd "$(dirname "$0")/.."

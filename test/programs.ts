@@ -1,22 +1,22 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** The variable that names the folder in which `built-programs.ts` put the programs. */
+/** The environment variable with the output directory of `built-programs.ts`. */
 export const BUILT_PROGRAMS = 'TERRAMIRROR_BUILT_PROGRAMS'
 
 const built = process.env[BUILT_PROGRAMS]
 
-/** The file of the mirror and its commands: as built, or its source outside of Vitest. */
+/** The program's entry point: the bundle under Vitest, otherwise the source. */
 export const MAIN =
   built === undefined ? fileURLToPath(new URL('../src/terramirror.ts', import.meta.url)) : join(built, 'terramirror.js')
 
-/** The file of a mirror that the chaos test leads. */
+/** The entry point of the mirror that the chaos test controls. */
 export const CHAOS_MIRROR =
   built === undefined
     ? fileURLToPath(new URL('server/chaos/mirror-process.ts', import.meta.url))
     : join(built, 'mirror-process.js')
 
-/** The mirror and its commands, as a command line. */
+/** The command line that starts the program. */
 export const PROGRAM: readonly [string, ...string[]] = [process.execPath, MAIN]
 
 /** Git does not parse the system's CA certificates for each connection, and Go programs collect garbage less often. */
@@ -44,7 +44,7 @@ export const BASE_ENV: Readonly<Record<string, string>> = Object.fromEntries(
 /** {@link PROGRAM} as a part of a shell script. */
 export const QUOTED_PROGRAM = PROGRAM.map(quote).join(' ')
 
-/** One word for a shell. */
+/** Quotes one argument for a shell. */
 export function quote(word: string): string {
   return `'${word.replaceAll("'", "'\\''")}'`
 }

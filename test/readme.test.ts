@@ -20,8 +20,8 @@ const pages = [
 const errorPage = readFileSync(join(ROOT, 'docs', 'troubleshooting.md'), 'utf8')
 const errors = readFileSync(join(ROOT, 'src/base/errors.ts'), 'utf8')
 
-/** It ends the process before it serves. */
-const NEVER_ANSWERED = ['CONFIGURATION']
+/** These errors end the process before it serves requests. */
+const STARTUP_ERRORS = ['CONFIGURATION']
 
 const union = errors.slice(errors.indexOf('interface ErrorFields'), errors.indexOf('export type ErrorCode'))
 const codes = [...union.matchAll(/^ {2}([A-Z_]+):/gm)].flatMap(([, code = '']) => code)
@@ -42,26 +42,26 @@ function documented(): Map<string, string> {
 describe('docs/troubleshooting.md', () => {
   const statuses = documented()
 
-  it.each(codes.filter((code) => !NEVER_ANSWERED.includes(code)))('has %s with the status that is answered', (code) => {
+  it.each(codes.filter((code) => !STARTUP_ERRORS.includes(code)))('lists %s with its real HTTP status', (code) => {
     const error = new MirrorError(code as ErrorCode, '', {} as ErrorFields[ErrorCode])
     expect(statuses.get(code)).toMatch(new RegExp(`^${errorResponse(error, '').status}\\b`))
   })
 
-  it('has the answer to a bug', () => {
+  it('lists the status of an unexpected error', () => {
     const { status, body } = errorResponse(new Error('a bug'), '')
     expect(statuses.get(JSON.parse(body).code)).toBe(String(status))
   })
 
-  it('has no code that does not exist', () => {
+  it('lists only error codes that exist', () => {
     expect([...codes, 'UNEXPECTED']).toEqual(expect.arrayContaining([...statuses.keys()]))
   })
 })
 
 describe('the client configuration', () => {
-  it('is the one that the server prints when it starts, but for the place of the folder', async () => {
+  it('the README shows the same client configuration that the server prints at startup', async () => {
     const config = await loadConfig({ set: [], cwd: join(ROOT, 'docs'), env: {} })
-    const folder = '/path/to/terramirror/data/trust'
-    const files = { caBundleFile: `${folder}/ca-bundle.pem`, caFile: `${folder}/ca.pem`, adminUrl: undefined }
+    const directory = '/path/to/terramirror/data/trust'
+    const files = { caBundleFile: `${directory}/ca-bundle.pem`, caFile: `${directory}/ca.pem`, adminUrl: undefined }
     const notice = startNotice(config, { url: 'https://localhost:8443/', ...files })
     const pasted = notice.slice(notice.indexOf('cat >'), notice.indexOf('terraform init') + 'terraform init'.length)
     expect(pasted).toContain('network_mirror')
@@ -76,7 +76,7 @@ describe('the client configuration', () => {
   })
 })
 
-/** Of the headings of a page, as GitHub makes them. */
+/** The anchors that GitHub generates for the headings of a page. */
 function anchorsIn(path: string): string[] {
   return [...readFileSync(path, 'utf8').matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
     heading
@@ -86,8 +86,8 @@ function anchorsIn(path: string): string[] {
   )
 }
 
-describe('what it points to', () => {
-  it('exists, in every page', () => {
+describe('references in the documentation', () => {
+  it('every relative link leads to an existing file and heading', () => {
     for (const page of pages) {
       const text = readFileSync(join(ROOT, page), 'utf8')
       for (const [, target = '', anchor] of text.matchAll(/\]\(([^)#\s]*)(?:#([^)]*))?\)/g)) {
@@ -99,7 +99,7 @@ describe('what it points to', () => {
     }
   })
 
-  it('exists, where messages, comments and deployment files name a page', () => {
+  it('every page named in a message, comment or deployment file exists', () => {
     const files = globSync(['{src,deploy,packaging}/**/*.{ts,yaml,md}', 'config.example.yaml'], { cwd: ROOT })
     // That file lists the former pages.
     for (const file of files.filter((name) => name !== 'src/server/http/routes/manual.ts')) {
@@ -111,13 +111,13 @@ describe('what it points to', () => {
     }
   })
 
-  it('is every page of docs, in the table of the README', () => {
+  it('the README links to every page of the manual', () => {
     const listed = pages.filter((page) => /^docs\/[^/]+$/.test(page))
     expect(listed.length).toBeGreaterThan(20)
     for (const page of listed) expect(readme, `README.md lists ${page}`).toContain(`(${page})`)
   })
 
-  it('decisions are listed and numbered without a gap, each with its number in the heading', () => {
+  it('design decisions are listed and numbered without gaps', () => {
     const decisions = readdirSync(join(ROOT, 'docs/internals/adr'))
       .filter((name) => name !== 'README.md')
       .sort()
@@ -129,7 +129,7 @@ describe('what it points to', () => {
     }
   })
 
-  it('files and folders that the architecture and the guide for contributors name are there', () => {
+  it('every path named in architecture.md and CONTRIBUTING.md exists', () => {
     const text = ['docs/internals/architecture.md', 'CONTRIBUTING.md']
       .map((page) => readFileSync(join(ROOT, page), 'utf8'))
       .join()
@@ -138,18 +138,18 @@ describe('what it points to', () => {
     expect(named.length).toBeGreaterThan(50)
     for (const name of named) {
       const isThere = [name, `src/${name}`].some((path) => existsSync(join(ROOT, path)))
-      // A single word stands for something in the folder that its sentence names.
+      // A bare name is relative to a directory that its sentence mentions.
       const isNearby = !/\/./.test(name) && sources.some((path) => `/${path}/`.includes(`/${name}`))
       expect(isThere || isNearby, name).toBe(true)
     }
   })
 
-  it('the explained configuration is named and there', () => {
+  it('the README mentions config.example.yaml, and the file exists', () => {
     expect(readme).toContain('config.example.yaml')
     expect(existsSync(join(ROOT, 'config.example.yaml'))).toBe(true)
   })
 
-  it('the commands that it names are scripts', () => {
+  it('every npm script in the README exists', () => {
     const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { scripts: object }
     for (const [, name = ''] of readme.matchAll(/npm run ([a-z]+)/g)) expect(scripts).toHaveProperty(name)
     expect(scripts).toHaveProperty('start')

@@ -2,13 +2,12 @@ import { readFileSync, statfsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 
 const MEMORY = '/dev/shm'
-/** The largest test writes one; several may run at a time. */
-const ROOM_BYTES = 4_000_000_000
+/** The largest test writes 1 GB, and several tests may run concurrently. */
+const MIN_FREE_BYTES = 4_000_000_000
 
 /**
- * The temporary folder for tests: a file system in memory where there is one with room whose programs may be run, else
- * the usual one. All files of the tests die with them, and each fsync that waits for a disk makes them slower for
- * nothing: what survives a `kill -9` is decided by the kernel, not by the disk.
+ * Returns `/dev/shm` if it is large enough and allows executables, otherwise the usual temporary directory. A real disk
+ * would only slow each fsync: the kernel decides what survives `kill -9`.
  */
 export function temporaryRoot(): string {
   try {
@@ -17,8 +16,8 @@ export function temporaryRoot(): string {
         .match(/^\S+ \/dev\/shm tmpfs (\S+)/m)?.[1]
         ?.split(',') ?? []
     const { bavail, bsize } = statfsSync(MEMORY)
-    const isFit = options.includes('rw') && !options.includes('noexec') && bavail * bsize >= ROOM_BYTES
-    return isFit ? MEMORY : tmpdir()
+    const isUsable = options.includes('rw') && !options.includes('noexec') && bavail * bsize >= MIN_FREE_BYTES
+    return isUsable ? MEMORY : tmpdir()
   } catch {
     return tmpdir()
   }

@@ -19,7 +19,7 @@ image:
   pullPolicy: ""
 imagePullSecrets: []
 
-# In the comments below, NAME is the base name of the chart's objects: RELEASE-terramirror, or just RELEASE if the release
+# Below, NAME is the base name of the chart's objects: RELEASE-terramirror, or just RELEASE if the release
 # name contains "terramirror". nameOverride replaces the word "terramirror", and fullnameOverride replaces all of NAME.
 nameOverride: ""
 fullnameOverride: ""
@@ -83,8 +83,8 @@ podDisruptionBudget:
   minAvailable: null
   maxUnavailable: null
 
-# A Job, and a sidecar with config.parent or a seed, accept connections only from their own pod, and serve modules and git
-# sources too (docs/sidecar.md).
+# A Job, and a sidecar with config.parent or a seed, accept connections only from their own pod, and serve modules and
+# git sources too (docs/sidecar.md).
 sidecar:
   # StatefulSet, or Job. A Job uses an emptyDir, unless you set persistence.existingClaim.
   kind: StatefulSet
@@ -238,7 +238,7 @@ hostAliases: []
 dnsPolicy: ""
 dnsConfig: {}
 revisionHistoryLimit: null
-# In a fleet, these three settings default to replicas spread across nodes, a rolling update, and a pause before a pod stops.
+# In a fleet, these three default to replicas spread across nodes, a rolling update, and a preStop pause.
 topologySpreadConstraints: []
 strategy: {}
 lifecycle: {}

@@ -31,7 +31,7 @@ spec:
           ports:
             - { name: https, containerPort: 8443 }
           env:
-            # The token for the admin API, which listens only inside the pod. Without the Secret, the mirror generates a token.
+            # For the admin API, which listens only inside the pod. Without the Secret, the mirror generates a token.
             - name: TERRAMIRROR_ADMIN_TOKEN
               valueFrom:
                 secretKeyRef: { name: terramirror-admin, key: token, optional: true }

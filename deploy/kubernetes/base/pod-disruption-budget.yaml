@@ -1,4 +1,4 @@
-# Allows node drains: the single pod is moved, and clients wait until it starts. `minAvailable: 1` would block every drain.
+# Allows node drains: clients wait while the single pod moves. `minAvailable: 1` would block every drain.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# Trusts the CA that the mirror creates at its first start. Copy the CA certificate into a ConfigMap once (docs/kubernetes.md):
+# Trusts the CA that the mirror creates at its first start. Copy it into a ConfigMap once (docs/kubernetes.md):
 #   kubectl -n ci exec deploy/terramirror -- cat /data/trust/ca.pem > ca.pem
 #   kubectl -n ci create configmap terramirror-ca --from-file=ca.pem
 apiVersion: monitoring.coreos.com/v1
@@ -13,7 +13,7 @@ spec:
     matchLabels: { app.kubernetes.io/name: terramirror }
   endpoints:
     - port: https
-      # With `auth`, set `admin.listen.host: 0.0.0.0` in config.yaml, give the container a port 8444 named admin, and replace
+      # With `auth`, set `admin.listen.host: 0.0.0.0` in config.yaml, add a container port 8444 named admin, and replace
       # `port` with these lines. The token is from `terramirror token prometheus --role metrics`.
       #targetPort: admin
       #authorization:

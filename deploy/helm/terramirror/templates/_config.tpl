@@ -76,7 +76,7 @@ admin:
 {{- end }}
 {{- end }}
 
-{{/* A checksum of the settings that need a restart. The mirror reloads the others when the kubelet updates the file. */}}
+{{/* A checksum of the settings that need a restart. The mirror reloads the others when the file changes. */}}
 {{- define "terramirror.restartChecksum" -}}
 {{- $config := include "terramirror.config" . | fromYaml }}
 {{- $restart := omit $config "auth" "policy" "policies" "strictAccess" "origins" "hosts" "upstream" "verification" "trustedExportKeys" }}

@@ -17,7 +17,7 @@
 {{ .Values.gateway.backendCaConfigMapName | default (printf "%s-backend-ca" (include "terramirror.name" .)) }}
 {{- end }}
 
-{{/* The service account of the mirror's pods as JSON: `create`, `annotations`, and `name`, which is empty for the default. */}}
+{{/* The mirror's service account as JSON: `create`, `annotations`, and `name`, which is empty for the default. */}}
 {{- define "terramirror.serviceAccount" -}}
 {{- $account := .Values.serviceAccount | default dict }}
 {{- $isFleet := eq .Values.mode "fleet" }}
@@ -49,7 +49,7 @@ image: "{{ with $image.registry }}{{ . }}/{{ end }}{{ $repository }}:{{ $tag }}{
 {{- include "terramirror.strings" $labels }}
 {{- end }}
 
-{{/* Takes a list of the root and, optionally, more labels. Returns the name, namespace and labels of an object of the mirror. */}}
+{{/* Takes a list of the root and, optionally, more labels. Returns an object's name, namespace and labels. */}}
 {{- define "terramirror.metadata" -}}
 {{- $root := first . -}}
 name: {{ include "terramirror.name" $root }}
@@ -57,7 +57,7 @@ namespace: {{ $root.Release.Namespace | quote }}
 labels: {{ include "terramirror.labels" (concat (list $root (include "terramirror.selector" $root | fromJson)) (rest .)) }}
 {{- end }}
 
-{{/* Takes a list of the root, a name and, optionally, a namespace. Returns the metadata of an object that only gets commonLabels. */}}
+{{/* Takes a list of the root, a name and, optionally, a namespace. Returns metadata with only commonLabels. */}}
 {{- define "terramirror.plainMetadata" -}}
 name: {{ index . 1 }}
 {{- include "terramirror.fields" (dict "namespace" (slice . 2 | first) "labels" (first .).Values.commonLabels) }}

@@ -33,7 +33,7 @@
 {{- toJson $hosts }}
 {{- end }}
 
-{{/* The paths that clients need, as a YAML list of HTTPRoute paths. /metrics and the probes stay inside the cluster. */}}
+{{/* The HTTPRoute paths that clients need, as a YAML list. /metrics and the probes stay inside the cluster. */}}
 {{- define "terramirror.publicPaths" -}}
 - { type: Exact, value: /.well-known/terraform.json }
 # Discovery for tools that take one registry URL.

@@ -1,6 +1,6 @@
 {{/*
-`helm upgrade --reuse-values` ignores the defaults of values that a release does not have yet. So templates read sections
-as `(.Values.section).key`, and supply the defaults that matter themselves.
+`helm upgrade --reuse-values` ignores the defaults of values that a release does not have yet. So templates read
+sections as `(.Values.section).key`, and supply the defaults that matter themselves.
 */}}
 
 {{/* Takes a list of a map and a map of overrides. Returns them merged as JSON, without the keys that are null. */}}
@@ -12,7 +12,7 @@ as `(.Values.section).key`, and supply the defaults that matter themselves.
 {{- toJson $merged }}
 {{- end }}
 
-{{/* Takes a list of the root, the name of a value and its defaults. Returns them merged, or null if the value is null. */}}
+{{/* Takes a list of the root, a value's name and its defaults. Returns them merged, or null if the value is null. */}}
 {{- define "terramirror.override" -}}
 {{- $values := (first .).Values }}
 {{- $name := index . 1 }}
@@ -43,7 +43,7 @@ as `(.Values.section).key`, and supply the defaults that matter themselves.
 {{- end }}
 {{- end }}
 
-{{/* Takes a list of candidates. Returns the first that is not null, as JSON. Unlike `default`, it keeps 0 and false. */}}
+{{/* Takes a list. Returns the first item that is not null, as JSON. Unlike `default`, it keeps 0 and false. */}}
 {{- define "terramirror.firstSet" -}}
 {{- $found := list }}
 {{- range . }}{{ if not (kindIs "invalid" .) }}{{ $found = append $found . }}{{ end }}{{ end }}

@@ -36,7 +36,7 @@ spec:
       securityContext: {{ omit $podContext "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" | toJson }}
       initContainers:
         {{- include "terramirror.items" (list .Values.extraInitContainers) | indent 8 }}
-        # restartPolicy makes the mirror a sidecar: the runner starts once the mirror is ready, and the mirror stops last.
+        # restartPolicy makes the mirror a sidecar: it is ready before the runner starts, and stops last.
         - name: terramirror
           restartPolicy: Always
           {{- include "terramirror.container" . | nindent 10 }}

@@ -1,4 +1,4 @@
-# The gateway stores its certificate authority here. The Secret starts empty, so the gateway needs no permission to create Secrets.
+# The gateway stores its CA in this empty Secret, so it needs no permission to create Secrets.
 apiVersion: v1
 kind: Secret
 metadata: { name: terramirror-gateway-authority, namespace: terramirror-gateway }

@@ -21,7 +21,7 @@ spec:
         # The same protocols with a token in the path.
         - path: { type: PathPrefix, value: /t/ }
       filters:
-        # Without this filter, a browser that requests an unknown path would get the mirror's web page, which lists the origins.
+        # Without this filter, an unknown path would show browsers the mirror's page, which lists the origins.
         - type: RequestHeaderModifier
           requestHeaderModifier:
             set:

@@ -1,4 +1,4 @@
-# Adds the mirror to the runner's pod. The names of the StatefulSet and of the runner's container must match runner.yaml.
+# Adds the mirror to the runner's pod. The StatefulSet and container names must match runner.yaml.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -13,7 +13,7 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
       initContainers:
-        # restartPolicy makes the mirror a sidecar: the runner starts once the mirror is ready, and the mirror stops last.
+        # restartPolicy makes the mirror a sidecar: it is ready before the runner starts, and stops last.
         - name: terramirror
           image: terramirror
           restartPolicy: Always

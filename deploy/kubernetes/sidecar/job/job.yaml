@@ -27,7 +27,7 @@ spec:
           volumeMounts:
             - { name: terramirror-client, mountPath: /terramirror, readOnly: true }
       initContainers:
-        # restartPolicy makes the mirror a sidecar: the runner starts once the mirror is ready, and the Job ends with the runner.
+        # restartPolicy makes the mirror a sidecar: it is ready before the runner starts, and stops last.
         - name: terramirror
           image: terramirror
           restartPolicy: Always

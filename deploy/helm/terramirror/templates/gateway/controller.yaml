@@ -9,7 +9,7 @@ metadata:
   annotations: { helm.sh/resource-policy: keep }
   labels: {{ include "terramirror.labels" (list . (dict "pod-security.kubernetes.io/enforce" "restricted")) }}
 ---
-# The gateway stores its certificate authority here. The Secret starts empty, so the gateway needs no permission to create Secrets.
+# The gateway stores its CA in this empty Secret, so it needs no permission to create Secrets.
 apiVersion: v1
 kind: Secret
 metadata:

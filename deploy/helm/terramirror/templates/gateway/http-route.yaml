@@ -4,7 +4,7 @@ matches:
   - path: {{ toJson . }}
   {{- end }}
 filters:
-  # Without this filter, a browser that requests an unknown path would get the mirror's web page, which lists the origins.
+  # Without this filter, an unknown path would show browsers the mirror's page, which lists the origins.
   - type: RequestHeaderModifier
     requestHeaderModifier:
       set:
@@ -26,7 +26,7 @@ spec:
     {{- range $route.rules | default (list (include "terramirror.publicRule" . | fromYaml)) }}
     - backendRefs:
         - { name: {{ $name }}, port: {{ include "terramirror.servicePort" $ }} }
-      {{- /* An uncached archive can take minutes, and some implementations stop a request after 15 seconds by default. */}}
+      {{- /* An uncached archive can take minutes, and some gateways time out after 15 seconds by default. */}}
       {{- include "terramirror.fields" (merge (omit . "backendRefs") (dict "timeouts" (dict "request" "0s"))) | indent 6 }}
     {{- end }}
 {{- if eq (include "terramirror.scheme" .) "https" }}
