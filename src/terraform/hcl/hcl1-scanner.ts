@@ -41,27 +41,38 @@ export class Hcl1Scanner {
     this.#take(SPACE)
     while (!this.#isJson && this.#skipComment()) this.#take(SPACE)
     const line = this.#line
-    const token = (kind: Hcl1Token['kind'], text: string) => ({ kind, text, line })
+    const { kind, text } = this.#readToken(line)
+    return { kind, text, line }
+  }
+
+  #readToken(line: number): Omit<Hcl1Token, 'line'> {
     const character = this.#text[this.#offset]
-    if (character === undefined) return token('end', '')
-    if (character === '"') return token('text', this.#readText())
+    if (character === undefined) return { kind: 'end', text: '' }
+    if (character === '"') return { kind: 'text', text: this.#readText() }
     const mark = PUNCTUATION.find((each) => each === character)
     if (mark !== undefined && mark !== (this.#isJson ? '=' : ':')) {
       this.#advance(1)
-      return token(mark, mark)
+      return { kind: mark, text: mark }
     }
     const name = this.#take(NAME)?.[0]
-    if (name === 'true' || name === 'false') return token('boolean', name)
-    if (this.#isJson && name === 'null') return token('null', '')
-    if (name !== undefined && !this.#isJson) return token('name', name)
-    const number = name === undefined ? this.#take(NUMBER) : undefined
-    if (number !== undefined) return token(number.groups?.float === undefined ? 'integer' : 'float', number[0])
-    if (character === '<' && !this.#isJson) return token('heredoc', this.#readHeredoc())
-    if (name === undefined) this.#advance(String.fromCodePoint(this.#text.codePointAt(this.#offset) ?? 0).length)
+    if (name !== undefined) return this.#classifyName(name, line)
+    const number = this.#take(NUMBER)
+    if (number !== undefined) return { kind: number.groups?.float === undefined ? 'integer' : 'float', text: number[0] }
+    if (character === '<' && !this.#isJson) return { kind: 'heredoc', text: this.#readHeredoc() }
+    this.#advance(String.fromCodePoint(this.#text.codePointAt(this.#offset) ?? 0).length)
+    return this.#illegalToken(character, line)
+  }
+
+  #classifyName(name: string, line: number): Omit<Hcl1Token, 'line'> {
+    if (name === 'true' || name === 'false') return { kind: 'boolean', text: name }
+    if (!this.#isJson) return { kind: 'name', text: name }
+    return name === 'null' ? { kind: 'null', text: '' } : this.#illegalToken(name, line)
+  }
+
+  #illegalToken(text: string, line: number): Omit<Hcl1Token, 'line'> {
     // Operators are tokens that the parser rejects.
-    if (character !== '-' && character !== '.')
-      this.#report(`illegal character ${JSON.stringify(name ?? character)}`, line)
-    return token('illegal', name ?? character)
+    if (text !== '-' && text !== '.') this.#report(`illegal character ${JSON.stringify(text)}`, line)
+    return { kind: 'illegal', text }
   }
 
   #skipComment(): boolean {

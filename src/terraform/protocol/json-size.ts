@@ -7,8 +7,8 @@ export interface JsonSize {
   readonly values: number
 }
 
-export const [CHAR_QUOTE, CHAR_COMMA, CHAR_BACKSLASH] = [0x22, 0x2c, 0x5c]
-export const [CHAR_OPEN_BRACKET, CHAR_CLOSE_BRACKET, CHAR_OPEN_BRACE, CHAR_CLOSE_BRACE] = [0x5b, 0x5d, 0x7b, 0x7d]
+export const [QUOTE, COMMA, BACKSLASH] = [0x22, 0x2c, 0x5c]
+export const [OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = [0x5b, 0x5d, 0x7b, 0x7d]
 
 /** Measures the first object or list of a text, without parsing or validating it. */
 export function measureJson(text: string): JsonSize {
@@ -17,15 +17,14 @@ export function measureJson(text: string): JsonSize {
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at)
     if (inString) {
-      if (code === CHAR_BACKSLASH) at++
-      else if (code === CHAR_QUOTE) inString = false
-    } else if (code === CHAR_QUOTE) inString = true
-    else if (code === CHAR_COMMA) values++
-    else if (code === CHAR_OPEN_BRACKET || code === CHAR_OPEN_BRACE) {
+      if (code === BACKSLASH) at++
+      else if (code === QUOTE) inString = false
+    } else if (code === QUOTE) inString = true
+    else if (code === COMMA) values++
+    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) {
       values++
       depth = Math.max(depth, ++level)
-    } else if ((code === CHAR_CLOSE_BRACKET || code === CHAR_CLOSE_BRACE) && --level <= 0)
-      return { end: at + 1, depth, values }
+    } else if ((code === CLOSE_ARRAY || code === CLOSE_OBJECT) && --level <= 0) return { end: at + 1, depth, values }
   }
   return { end: text.length, depth, values }
 }

@@ -73,22 +73,7 @@ describeVectors('recorded module registry responses', () => {
       body: source.run('tar', '-cz', 'top'),
       headers: { 'content-type': 'application/octet-stream' },
     }
-    const responses: Record<string, Reply | string> = {}
-    for (const [index, exchange] of EXCHANGES.entries()) {
-      if (exchange.at === undefined) continue
-      const { status, headers = {}, body = '' } = recorded[index] ?? {}
-      const [host = '', namespace, name, system, version] = exchange.at.split('/')
-      const base = `https://${host}${SERVICES[host] ?? '/v1/modules/'}${namespace}/${name}/${system}`
-      responses[`https://${host}/.well-known/terraform.json`] = `{"modules.v1":"${SERVICES[host] ?? '/v1/modules/'}"}`
-      if (status === 404) continue
-      const earlier = JSON.parse(String(responses[`${base}/versions`] ?? '{"modules":[{"versions":[]}]}'))
-      earlier.modules[0].versions.push({ version })
-      responses[`${base}/versions`] = JSON.stringify(earlier)
-      // The server sets its own length and encoding.
-      const { 'content-encoding': _, 'content-length': __, ...kept } = headers
-      responses[`${base}/${version}/download`] = { status: status ?? 204, headers: kept, body }
-      if (exchange.archive !== undefined) responses[`https://${exchange.archive}`] = archive
-    }
+    const responses = buildExchangeResponses(recorded, archive)
     await using registry = await startMirrorOver(createRecordedSite(responses), {
       hosts: [TERRAFORM, OPENTOFU, ...OTHERS],
     })
@@ -154,6 +139,27 @@ describeVectors('recorded module registry responses', () => {
 const SERVICES: Readonly<Record<string, string>> = {
   'gitlab.example.com': '/api/v4/packages/terraform/modules/v1/',
   'other.example': '/',
+}
+
+/** The recorded download responses by URL, with the discovery documents, version lists and archives that they need. */
+function buildExchangeResponses(recorded: readonly Recorded[], archive: Reply): Record<string, Reply | string> {
+  const responses: Record<string, Reply | string> = {}
+  for (const [index, exchange] of EXCHANGES.entries()) {
+    if (exchange.at === undefined) continue
+    const { status, headers = {}, body = '' } = recorded[index] ?? {}
+    const [host = '', namespace, name, system, version] = exchange.at.split('/')
+    const base = `https://${host}${SERVICES[host] ?? '/v1/modules/'}${namespace}/${name}/${system}`
+    responses[`https://${host}/.well-known/terraform.json`] = `{"modules.v1":"${SERVICES[host] ?? '/v1/modules/'}"}`
+    if (status === 404) continue
+    const earlier = JSON.parse(String(responses[`${base}/versions`] ?? '{"modules":[{"versions":[]}]}'))
+    earlier.modules[0].versions.push({ version })
+    responses[`${base}/versions`] = JSON.stringify(earlier)
+    // The server sets its own length and encoding.
+    const { 'content-encoding': _, 'content-length': __, ...kept } = headers
+    responses[`${base}/${version}/download`] = { status: status ?? 204, headers: kept, body }
+    if (exchange.archive !== undefined) responses[`https://${exchange.archive}`] = archive
+  }
+  return responses
 }
 
 function site(path: string, reply: Reply) {
