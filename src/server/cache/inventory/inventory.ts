@@ -195,31 +195,46 @@ export class Inventory {
   async #reconcile(signal: AbortSignal): Promise<void> {
     this.#changed ??= new Set(this.#changing.keys())
     this.#newVerificationFiles ??= new Set()
-    const [changed, newEvidence] = [this.#changed, this.#newVerificationFiles]
-    const evidence = new Set<Sha256>()
+    const [changed, newVerificationFiles] = [this.#changed, this.#newVerificationFiles]
+    const verificationFiles = new Set<Sha256>()
     const seen = new Set<CachedItem>()
     let differences = 0
     const throttle = new Pace(signal)
     for (const records of this.#records) {
-      for await (const part of records.recorded()) {
-        for (const digest of part.evidence) evidence.add(digest)
-        for (const item of part.items) {
-          if (changed.has(item.name)) continue
-          const known = this.get(item.name)
-          const same = known !== undefined && isSameItem(known, item)
-          if (!same) this.#index.set(item)
-          if (!same) differences += 1
-          seen.add(same ? known : item)
-        }
+      for await (const version of records.recorded()) {
+        for (const digest of version.evidence) verificationFiles.add(digest)
+        differences += this.#correctItems(version.items, seen, changed)
         signal.throwIfAborted()
         if (this.#isComplete) await throttle.rest()
       }
     }
     differences += await this.#dropUnseen(seen, changed)
-    for (const digest of newEvidence) evidence.add(digest)
-    this.#verificationFiles = evidence
+    for (const digest of newVerificationFiles) verificationFiles.add(digest)
+    this.#verificationFiles = verificationFiles
     this.#changed = undefined
     this.#newVerificationFiles = undefined
+    await this.#finishReconciling(differences)
+  }
+
+  /** Updates the index from recorded items, and adds their index entries to `seen`. Returns how many differed. */
+  #correctItems(recorded: readonly CachedItem[], seen: Set<CachedItem>, changed: ReadonlySet<string>): number {
+    let corrected = 0
+    for (const item of recorded) {
+      if (changed.has(item.name)) continue
+      const indexed = this.get(item.name)
+      if (indexed !== undefined && isSameItem(indexed, item)) {
+        seen.add(indexed)
+      } else {
+        this.#index.set(item)
+        seen.add(item)
+        corrected += 1
+      }
+    }
+    return corrected
+  }
+
+  /** Logs any corrections, wakes the waiting callers, and saves a new snapshot if one is needed. */
+  async #finishReconciling(differences: number): Promise<void> {
     if (this.#isComplete && differences > 0) {
       this.#parts.log.info({ differences }, 'the inventory differed from the records and was corrected')
     }
