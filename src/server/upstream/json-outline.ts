@@ -10,6 +10,8 @@ import {
 /** Longer than any version, date or URL that is accepted. */
 const MAX_STRING_BYTES = 4_096
 const LETTER_U = 0x75
+/** `getDepthChange` for every byte. A lookup is faster than its comparisons. */
+const DEPTH_CHANGES = Int8Array.from({ length: 256 }, (_, byte) => getDepthChange(byte))
 
 /**
  * Reduces streaming JSON to an outline: objects and arrays below `maxDepth` become empty, and very long strings are
@@ -28,20 +30,21 @@ export class JsonOutline {
   /** Returns the bytes of the next chunk that are kept. */
   filter(chunk: Uint8Array): Buffer {
     const maxDepth = this.#maxDepth
-    if (this.#scratch.length < chunk.length) this.#scratch = Buffer.allocUnsafeSlow(chunk.length)
-    const kept = this.#scratch
+    const kept = this.#getScratch(chunk.length)
     let length = 0
+    // The loop is measurably faster with its state in local variables.
     let { depth, characters, isEscaped, hexDigits } = this.#state
     for (let at = 0; at < chunk.length; at++) {
       const byte = chunk[at] ?? 0
       let level = depth
       if (characters < 0) {
         if (byte === QUOTE) characters = 0
-        else if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) depth++
-        else if (byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) level = --depth
+        depth += DEPTH_CHANGES[byte] ?? 0
+        // Brackets belong to the outer level, so that a pruned value keeps both of them.
+        level = Math.min(level, depth)
       } else if (isEscaped) {
         isEscaped = false
-        hexDigits = byte === LETTER_U ? 4 : 0
+        hexDigits = countHexDigitsAfter(byte)
       } else if (byte === QUOTE) characters = -1
       else if (hexDigits > 0) hexDigits--
       else {
@@ -53,4 +56,20 @@ export class JsonOutline {
     this.#state = { depth, characters, isEscaped, hexDigits }
     return Buffer.copyBytesFrom(kept, 0, length)
   }
+
+  #getScratch(minBytes: number): Buffer {
+    if (this.#scratch.length < minBytes) this.#scratch = Buffer.allocUnsafeSlow(minBytes)
+    return this.#scratch
+  }
+}
+
+/** How a byte outside of a string changes the nesting depth. */
+function getDepthChange(byte: number): number {
+  if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) return 1
+  return byte === CLOSE_ARRAY || byte === CLOSE_OBJECT ? -1 : 0
+}
+
+/** `escapeLetter` is the byte after a backslash. */
+function countHexDigitsAfter(escapeLetter: number): number {
+  return escapeLetter === LETTER_U ? 4 : 0
 }
