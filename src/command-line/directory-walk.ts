@@ -23,34 +23,50 @@ export interface WalkOptions {
  */
 export function* walkDirectories(
   local: LocalDirectory,
-  { recursive, exclude, isExcluded, onSkipped }: WalkOptions,
+  options: WalkOptions,
 ): Generator<{ readonly path: string; readonly entries: readonly Entry[] }> {
+  const { recursive, onSkipped } = options
   const paths = new Set([''])
+  const enqueue = (file: string, { kind, isLink }: Entry): void => {
+    if (kind === 'outside') {
+      const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
+      onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
+    } else if (paths.size >= MAX_DIRECTORIES) {
+      onSkipped({ file, reason: `there are more than ${MAX_DIRECTORIES} directories`, remedy: 'Warm it separately.' })
+    } else if (!isLink) paths.add(file)
+    else if (shouldFollowLinkTo(local.realPath(file))) paths.add(local.realPath(file))
+  }
   // The loop also visits the paths that it adds.
   for (const path of paths) {
-    let entries: Entry[]
-    try {
-      entries = local.list(path)
-    } catch (error) {
-      const reason = `the directory cannot be read (${(error as NodeJS.ErrnoException).code})`
-      onSkipped({ file: path, reason, remedy: 'Correct its permissions, or skip it with --exclude.' })
-      continue
-    }
+    const entries = listOrReportSkipped(local, path, options)
+    if (entries === undefined) continue
     yield { path, entries }
-    for (const { name, kind, isLink, isDirectory } of recursive ? entries : []) {
-      const file = posix.join(path, name)
-      if (!isDirectory || TOOL_DIRECTORIES.test(name) || exclude.some((glob) => matches(file, glob))) continue
-      if (isExcluded?.(file)) continue
-      if (kind === 'outside') {
-        const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
-        onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
-      } else if (paths.size >= MAX_DIRECTORIES) {
-        onSkipped({ file, reason: `there are more than ${MAX_DIRECTORIES} directories`, remedy: 'Warm it separately.' })
-      } else if (!isLink) paths.add(file)
-      // A directory below the top is visited anyway, unless it is excluded. One above it would lead back here.
-      else if (/^(?:\.\.\/)+(?!\.\.(?:\/|$))/.test(local.realPath(file))) paths.add(local.realPath(file))
+    if (!recursive) return
+    for (const entry of entries) {
+      const file = posix.join(path, entry.name)
+      if (isIncludedDirectory(file, entry, options)) enqueue(file, entry)
     }
   }
+}
+
+function listOrReportSkipped(local: LocalDirectory, path: string, { onSkipped }: WalkOptions): Entry[] | undefined {
+  try {
+    return local.list(path)
+  } catch (error) {
+    const reason = `the directory cannot be read (${(error as NodeJS.ErrnoException).code})`
+    onSkipped({ file: path, reason, remedy: 'Correct its permissions, or skip it with --exclude.' })
+    return undefined
+  }
+}
+
+function isIncludedDirectory(path: string, entry: Entry, { exclude, isExcluded }: WalkOptions): boolean {
+  if (!entry.isDirectory || TOOL_DIRECTORIES.test(entry.name)) return false
+  return !exclude.some((glob) => matches(path, glob)) && !isExcluded?.(path)
+}
+
+/** A target below the top is visited anyway, unless it is excluded. An ancestor of the top would lead back into it. */
+function shouldFollowLinkTo(target: string): boolean {
+  return /^(?:\.\.\/)+(?!\.\.(?:\/|$))/.test(target)
 }
 
 function matches(path: string, glob: string): boolean {

@@ -7,9 +7,11 @@ import type { FileProblem, ModuleRelease } from '../server/in-house/releases.ts'
 import { moduleLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskWorkspaces } from '../server/store/disk/workspaces.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
-import { formatItemAddress } from '../terraform/protocol/item-address.ts'
+import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-address.ts'
 import type { CheckContext } from './check-context.ts'
-import { type Finding, findingsAbout } from './finding.ts'
+import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
+
+type OpenedDirectory = Awaited<ReturnType<typeof openOriginDirectory>>
 
 /** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
 export async function checkInHouseOrigin(
@@ -31,20 +33,10 @@ export async function checkInHouseOrigin(
   const root = config.origins[hostname]?.filesystem
   const counts = { provider: 0, module: 0 }
   try {
-    const { store, rules, survey, originKeys } = await openOriginDirectory(hostname, parts)
-    const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
-    const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
-    if (warning) findings.push((isUsable ? report.warning : report.problem)(warning, remedy))
-    for (const item of await survey(signal)) {
-      const checks =
-        item.kind === 'provider'
-          ? (await store.providers(item.address))
-              .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
-              .map((release) => () => checkProviderRelease(release, rules))
-          : (await store.modules(item.address))
-              .filter(({ isComplete }) => isComplete)
-              .map((release) => () => checkModule(`${formatItemAddress(item)} ${release.version}`, release, signal))
-      for (const check of checks) {
+    const directory = await openOriginDirectory(hostname, parts)
+    findings.push(...checkOriginKeys(directory, report))
+    for (const item of await directory.survey(signal)) {
+      for (const check of await listReleaseChecks(directory, item, signal)) {
         signal.throwIfAborted()
         for (const problem of await check()) addProblem(problem)
         counts[item.kind] += 1
@@ -53,21 +45,46 @@ export async function checkInHouseOrigin(
     return [report.ok(`read ${counts.provider} provider and ${counts.module} module versions in ${root}`), ...findings]
   } catch (error) {
     if (signal.aborted) return [...findings, report.skipped(`${root} is too large to be verified completely in time`)]
-    if (isMirrorError(error)) return [...findings, report.problem(error.message, 'See docs/in-house.md.')]
-    const errno = errnoOf(error)
-    if (errno === undefined) throw error
-    if (errno !== 'ENOENT') {
-      const { path = root } = error as NodeJS.ErrnoException
-      const remedy =
-        path === root
-          ? "Make it a directory that the mirror's user can read."
-          : "Give the mirror's user read access to it."
-      return [...findings, report.problem(`${path} cannot be read (${errno})`, remedy)]
-    }
-    if (config.shared !== undefined)
-      return [...findings, report.skipped(`${root} does not exist; only the bucket is used`)]
-    return [...findings, report.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')]
+    return [...findings, describeReadError(error, { root, hasBucket: config.shared !== undefined }, report)]
   }
+}
+
+function checkOriginKeys({ originKeys }: OpenedDirectory, report: FindingsAbout): Finding[] {
+  const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
+  if (!warning) return []
+  const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
+  return [(isUsable ? report.warning : report.problem)(warning, remedy)]
+}
+
+/** One check for each version of the item that can be verified. */
+async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAddress, signal: AbortSignal) {
+  if (item.kind === 'provider') {
+    return (await store.providers(item.address))
+      .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
+      .map((release) => () => checkProviderRelease(release, rules))
+  }
+  return (await store.modules(item.address))
+    .filter(({ isComplete }) => isComplete)
+    .map((release) => () => checkModule(`${formatItemAddress(item)} ${release.version}`, release, signal))
+}
+
+/** @throws `error` itself, unless it is a MirrorError or a file system error */
+function describeReadError(
+  error: unknown,
+  { root, hasBucket }: { root: string | undefined; hasBucket: boolean },
+  report: FindingsAbout,
+): Finding {
+  if (isMirrorError(error)) return report.problem(error.message, 'See docs/in-house.md.')
+  const errno = errnoOf(error)
+  if (errno === undefined) throw error
+  if (errno === 'ENOENT') {
+    if (hasBucket) return report.skipped(`${root} does not exist; only the bucket is used`)
+    return report.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')
+  }
+  const { path = root } = error as NodeJS.ErrnoException
+  const remedy =
+    path === root ? "Make it a directory that the mirror's user can read." : "Give the mirror's user read access to it."
+  return report.problem(`${path} cannot be read (${errno})`, remedy)
 }
 
 async function checkModule(name: string, release: ModuleRelease, signal: AbortSignal): Promise<FileProblem[]> {

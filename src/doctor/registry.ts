@@ -1,5 +1,5 @@
 import { type ErrorCode, isMirrorError, messageOf } from '../base/errors.ts'
-import type { ProviderUpstream } from '../server/upstream/provider-upstream.ts'
+import type { ProviderUpstream, ReleaseQuery } from '../server/upstream/provider-upstream.ts'
 import { DOCUMENT_LIMIT_MS } from '../terraform/protocol/document-limit.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
@@ -75,7 +75,13 @@ async function checkRelease(
   const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
     const timeout = AbortSignal.timeout(DOCUMENT_LIMIT_MS)
-    const query = { address, spelling: listed.spelling, platforms: [platform], extend: false, patience: timeout }
+    const query: ReleaseQuery = {
+      address,
+      spelling: listed.spelling,
+      platforms: [platform],
+      extend: false,
+      patience: timeout,
+    }
     const unverified = await upstream.release(query, { signal: AbortSignal.any([signal, timeout]), hops: [] })
     const rules = { ...settings.verification, everSigned: false }
     const { packages, refused, unanswered } = await authenticateRelease(unverified, rules, now)

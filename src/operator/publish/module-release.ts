@@ -122,7 +122,7 @@ async function checkFiles(
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
       : isModuleFile(path) && module.isCallable(parentOf(path), damaged.has(path))
-    return isConfiguration ? 'Terraform' : uses.get(path)?.place
+    return isConfiguration ? 'Terraform' : uses.get(path)?.location
   }
   const errors = [...module.errors]
   const strictErrors: string[] = []
@@ -134,7 +134,7 @@ async function checkFiles(
     }
   }
   const used = new Set([...faults.keys()].filter(findReferrer).flatMap(withDirectories))
-  const warnings = [...Map.groupBy(mentioned, (path) => uses.get(path)?.place)].flatMap(([location, paths]) =>
+  const warnings = [...Map.groupBy(mentioned, (path) => uses.get(path)?.location)].flatMap(([location, paths]) =>
     naming(`${location} may use files that .terraformignore leaves out (see --include)`, paths),
   )
   return { errors, strictErrors, used, warnings: [...module.warnings, ...warnings] }

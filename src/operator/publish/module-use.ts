@@ -9,13 +9,21 @@ import { withDirectories } from './module-selection.ts'
 /** Why the module may use a file. */
 export interface Use {
   /** `FILE:LINE`, or only the file. */
-  readonly place: string
+  readonly location: string
   /** True for a path that begins with `path.module` and matches no published file. A bare name is not enough. */
   readonly isNeeded: boolean
 }
 
+interface ReleasePaths {
+  readonly files: PackageFiles
+  /** The paths that the release lacks. A directory with unknown files ends in a slash. */
+  readonly missing: readonly string[]
+  /** The paths that belong in the release, so that even a path without a known part may refer to them. */
+  readonly damaged: ReadonlySet<string>
+}
+
 interface Mention {
-  readonly place: string
+  readonly location: string
   /** The directory of the module that leads to the mention. */
   readonly module: string
   readonly isCertain?: boolean
@@ -52,74 +60,108 @@ const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
 /**
  * Finds the files that a module may use: each file or directory whose path appears in its Terraform files, or in
  * another file that it may use. Comments, descriptions and files that the module creates do not count.
- * @param missing the paths that the release lacks. A directory with unknown files ends in a slash
- * @param damaged the paths that belong in the release, so that even a path without a known part may refer to them
  */
-export async function findUses(
-  texts: readonly ModuleText[],
-  { files, missing, damaged }: { files: PackageFiles; missing: readonly string[]; damaged: ReadonlySet<string> },
-): Promise<Map<string, Use>> {
-  const find = createPathFinder([...files.keys(), ...missing])
-  const outputs = texts.filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
-  const created = outputs
-    .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
-    .filter(isSpecific)
-  const creators = created.map(matcher)
-  // These pass their directory on, or append a variable without a default to it.
-  const open = new Set(
-    texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => parentOf(file)),
-  )
-  const uses = new Map<string, Use & Mention>()
-  const reach = (pattern: string, mention: Mention): void => {
-    const found = created.includes(pattern) ? [] : find(pattern)
-    const isNeeded = mention.isCertain === true && !found.some((path) => files.has(path))
-    for (const path of found.filter((each) => isSpecific(pattern) || (damaged.has(each) && !mention.isCertain))) {
-      const isLeftover = path !== pattern && (TOOL_OUTPUT.test(path) || creators.some((creates) => creates(path)))
-      const isLocal = mention.isName && LOCAL.test(path) && !damaged.has(path)
-      if (!isLeftover && !isLocal && (isNeeded || !uses.has(path))) uses.set(path, { ...mention, isNeeded })
-    }
-  }
-  const reachNames = (directory: string, names: readonly string[], mention: Mention): void => {
-    for (const name of names) reach(joinPath(directory, name), { ...mention, isName: true })
-  }
-  // Tools such as Helm and Ansible read files that nothing names.
-  const reachDamaged = (pattern: string, mention: Mention): void => {
-    for (const path of damaged) {
-      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || matcher(pattern)(path)
-      if (isBelow && !uses.has(path)) uses.set(path, { ...mention, isNeeded: false })
-    }
-  }
-  for (const { file, line, text, isCertain } of texts) {
-    const module = parentOf(file)
-    const mention = { place: `${file}:${line}`, module }
-    for (const pattern of pathsIn(text, module)) reach(pattern, { ...mention, isCertain })
-    reachNames(module, extractPathNames(text, open.has(module)), mention)
-    if (BARE_PATH.test(text)) reachDamaged(module, mention)
-  }
+export async function findUses(texts: readonly ModuleText[], contents: ReleasePaths): Promise<Map<string, Use>> {
+  const scanner = new ReferenceScanner(texts, contents)
+  for (const each of texts) scanner.scanTerraformText(each)
   // The loop also visits the files that it adds.
-  for (const [path, { module, place }] of uses) {
-    // What is copied into an image names files of that image.
-    if (place.includes('Dockerfile')) continue
-    const file = files.get(path)
-    if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
-    const whole = await text(file.read())
-    const content = path.includes('Dockerfile')
-      ? whole.replaceAll(IN_IMAGE, (lines) => lines.replaceAll(/./g, ''))
-      : whole
-    const knowsDirectory = open.has(module) || OWN_DIRECTORY.test(content)
-    const made = extractPathNames(content.match(CREATES)?.join(' ') ?? '', true)
-    if (parentOf(path) !== module) reachDamaged(parentOf(path), { place: path, module })
-    for (const glob of content.match(/\*\.\w+/g) ?? []) reachDamaged(joinPath(module, glob), { place: path, module })
-    for (const [index, line] of content.includes('\0') ? [] : content.split('\n').entries()) {
-      const mention = { place: `${path}:${index + 1}`, module }
-      const names = extractPathNames(line, knowsDirectory).filter(
-        (name) => !made.some((each) => `${name}/`.startsWith(`${each}/`)),
-      )
-      reachNames(parentOf(path), names, mention)
-      reachNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
+  for (const [path, { module, location }] of scanner.references) {
+    // Paths in a file that is copied into an image refer to files of that image.
+    if (location.includes('Dockerfile')) continue
+    const content = await readSearchableText(path, contents.files)
+    if (content !== undefined) scanner.scanReferencedFile(path, content, module)
+  }
+  return scanner.references
+}
+
+/** Returns undefined for a file that is not published, or is not searched for further references. */
+async function readSearchableText(path: string, files: PackageFiles): Promise<string | undefined> {
+  const file = files.get(path)
+  if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) return undefined
+  const content = await text(file.read())
+  return path.includes('Dockerfile') ? content.replaceAll(IN_IMAGE, (lines) => lines.replaceAll(/./g, '')) : content
+}
+
+/** Collects the files that the scanned texts refer to. */
+class ReferenceScanner {
+  /** By the path of the referenced file. */
+  readonly references = new Map<string, Use & Mention>()
+  readonly #files: PackageFiles
+  readonly #damaged: ReadonlySet<string>
+  readonly #findPaths: (pattern: string) => string[]
+  /** The patterns of the files that the module creates. */
+  readonly #outputs: readonly string[]
+  readonly #outputMatchers: readonly ((path: string) => boolean)[]
+  /** The modules that pass their directory on, or append a variable without a default to it. */
+  readonly #modulesExposingPath: ReadonlySet<string>
+
+  constructor(texts: readonly ModuleText[], { files, missing, damaged }: ReleasePaths) {
+    this.#files = files
+    this.#damaged = damaged
+    this.#findPaths = createPathFinder([...files.keys(), ...missing])
+    this.#outputs = texts
+      .filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
+      .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
+      .filter(isSpecific)
+    this.#outputMatchers = this.#outputs.map(matcher)
+    this.#modulesExposingPath = new Set(
+      texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => parentOf(file)),
+    )
+  }
+
+  scanTerraformText({ file, line, text, isCertain }: ModuleText): void {
+    const module = parentOf(file)
+    const mention = { location: `${file}:${line}`, module }
+    for (const pattern of pathsIn(text, module)) this.#addMatches(pattern, { ...mention, isCertain })
+    this.#addNames(module, extractPathNames(text, this.#modulesExposingPath.has(module)), mention)
+    if (BARE_PATH.test(text)) this.#addDamagedBelow(module, mention)
+  }
+
+  /** Scans a script or any other file that `module` may use. */
+  scanReferencedFile(path: string, content: string, module: string): void {
+    const wholeFile = { location: path, module }
+    if (parentOf(path) !== module) this.#addDamagedBelow(parentOf(path), wholeFile)
+    for (const glob of content.match(/\*\.\w+/g) ?? []) this.#addDamagedBelow(joinPath(module, glob), wholeFile)
+    if (content.includes('\0')) return
+
+    const knowsDirectory = this.#modulesExposingPath.has(module) || OWN_DIRECTORY.test(content)
+    const created = extractPathNames(content.match(CREATES)?.join(' ') ?? '', true)
+    const isInput = (name: string) => !created.some((each) => `${name}/`.startsWith(`${each}/`))
+    for (const [index, line] of content.split('\n').entries()) {
+      const mention = { location: `${path}:${index + 1}`, module }
+      const names = extractPathNames(line, knowsDirectory).filter(isInput)
+      this.#addNames(parentOf(path), names, mention)
+      this.#addNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
     }
   }
-  return uses
+
+  #addNames(directory: string, names: readonly string[], mention: Mention): void {
+    for (const name of names) this.#addMatches(joinPath(directory, name), { ...mention, isName: true })
+  }
+
+  #addMatches(pattern: string, mention: Mention): void {
+    if (this.#outputs.includes(pattern)) return
+    const found = this.#findPaths(pattern)
+    const isNeeded = mention.isCertain === true && !found.some((path) => this.#files.has(path))
+    for (const path of found.filter((each) => this.#countsAsReference(each, pattern, mention))) {
+      if (isNeeded || !this.references.has(path)) this.references.set(path, { ...mention, isNeeded })
+    }
+  }
+
+  #countsAsReference(path: string, pattern: string, { isCertain, isName }: Mention): boolean {
+    const isDamaged = this.#damaged.has(path)
+    if (!isSpecific(pattern) && (!isDamaged || isCertain)) return false
+    if (isName && LOCAL.test(path) && !isDamaged) return false
+    return path === pattern || !(TOOL_OUTPUT.test(path) || this.#outputMatchers.some((matches) => matches(path)))
+  }
+
+  /** Tools such as Helm and Ansible read files that nothing names. */
+  #addDamagedBelow(pattern: string, mention: Mention): void {
+    for (const path of this.#damaged) {
+      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || matcher(pattern)(path)
+      if (isBelow && !this.references.has(path)) this.references.set(path, { ...mention, isNeeded: false })
+    }
+  }
 }
 
 function isSpecific(pattern: string): boolean {
