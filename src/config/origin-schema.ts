@@ -1,105 +1,121 @@
 import { z } from 'zod'
 import { baseUrl, host, hostAndPort } from './address-kinds.ts'
 import { readHostPattern } from './host-key.ts'
+import type { Report } from './schema-path.ts'
 import { basic, choice, flag, type Path, section, token } from './value-kinds.ts'
+
+type OriginFields = z.output<ReturnType<typeof originFieldsSchema>>
 
 /** What one origin is allowed and how it is reached. */
 export function origin(path: Path) {
-  return z
-    .strictObject({
-      token: token().exactOptional().meta({
-        description:
-          'The bearer token for this registry. The mirror also sends it to the service URLs in the discovery response.',
-        example: `\${env:ACME_TOKEN}`,
+  return originFieldsSchema(path).superRefine((fields, context) => {
+    const report: Report = (key, message) => context.addIssue({ code: 'custom', path: [...key], message })
+    checkSourceUrls(fields, report)
+    checkSigningKeys(fields, report)
+    checkNetworkMirror(fields, report)
+  })
+}
+
+function originFieldsSchema(path: Path) {
+  return z.strictObject({
+    token: token().exactOptional().meta({
+      description:
+        'The bearer token for this registry. The mirror also sends it to the service URLs in the discovery response.',
+      example: `\${env:ACME_TOKEN}`,
+    }),
+    address: hostAndPort().exactOptional().meta({
+      description: "Connect here instead of the host's own address. TLS still checks the host's name.",
+      example: '10.1.2.3:8443',
+    }),
+    services: section({
+      'providers.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
+        description: 'Base URL of the provider registry.',
+        example: 'https://registry.acme.example/v1/providers/',
       }),
-      address: hostAndPort().exactOptional().meta({
-        description: "Connect here instead of the host's own address. TLS still checks the host's name.",
-        example: '10.1.2.3:8443',
+      'modules.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
+        description: 'Base URL of the module registry.',
+        example: 'https://registry.acme.example/v1/modules/',
       }),
-      services: section({
-        'providers.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
-          description: 'Base URL of the provider registry.',
-          example: 'https://registry.acme.example/v1/providers/',
-        }),
-        'modules.v1': baseUrl(['https:', 'http:']).exactOptional().meta({
-          description: 'Base URL of the module registry.',
-          example: 'https://registry.acme.example/v1/modules/',
-        }),
-      }).describe('Base URLs to use instead of service discovery.'),
-      filesystem: path.exactOptional().meta({
-        description:
-          'Serves [in-house providers and modules](in-house.md) from this directory. The host then needs no DNS entry.',
-        example: './in-house',
+    }).describe('Base URLs to use instead of service discovery.'),
+    filesystem: path.exactOptional().meta({
+      description:
+        'Serves [in-house providers and modules](in-house.md) from this directory. The host then needs no DNS entry.',
+      example: './in-house',
+    }),
+    keys: path.exactOptional().meta({
+      description:
+        'With `filesystem`: the public OpenPGP keys of the publishers. Every provider must be signed by one. Default: the mirror signs.',
+      example: './release.asc',
+    }),
+    signingKeyFile: path.exactOptional().meta({
+      description:
+        'With `filesystem` and without `keys`: the private OpenPGP key that the mirror signs with. Default: a key that it creates once.',
+      example: './signing-key.asc',
+    }),
+    networkMirror: baseUrl(['https:', 'http:']).exactOptional().meta({
+      description:
+        'Fetches providers from this [network mirror](origins.md#a-network-mirror-as-an-origin). It has no signatures, so this origin must set `verification.signatures: whenListed`.',
+      example: 'https://files.acme.example/providers/',
+    }),
+    caFile: path.exactOptional().meta({
+      description:
+        'CA certificates to trust in addition to the public roots, for this origin and the hosts that it links to.',
+      example: './acme-ca.pem',
+    }),
+    allowPrivateAddresses: flag()
+      .prefault(false)
+      .describe('Allows private addresses for this origin and the hosts that it links to.'),
+    allowedHosts: z
+      .array(host(readHostPattern))
+      .exactOptional()
+      .meta({
+        description: 'The hosts that this origin may link to. Default: any public host.',
+        example: ['*.acme.example'],
       }),
-      keys: path.exactOptional().meta({
-        description:
-          'With `filesystem`: the public OpenPGP keys of the publishers. Every provider must be signed by one. Default: the mirror signs.',
-        example: './release.asc',
-      }),
-      signingKeyFile: path.exactOptional().meta({
-        description:
-          'With `filesystem` and without `keys`: the private OpenPGP key that the mirror signs with. Default: a key that it creates once.',
-        example: './signing-key.asc',
-      }),
-      networkMirror: baseUrl(['https:', 'http:']).exactOptional().meta({
-        description:
-          'Fetches providers from this [network mirror](origins.md#a-network-mirror-as-an-origin). It has no signatures, so this origin must set `verification.signatures: whenListed`.',
-        example: 'https://files.acme.example/providers/',
-      }),
-      caFile: path.exactOptional().meta({
-        description:
-          'CA certificates to trust in addition to the public roots, for this origin and the hosts that it links to.',
-        example: './acme-ca.pem',
-      }),
-      allowPrivateAddresses: flag()
-        .prefault(false)
-        .describe('Allows private addresses for this origin and the hosts that it links to.'),
-      allowedHosts: z
-        .array(host(readHostPattern))
+    allowHttp: flag()
+      .prefault(false)
+      .describe("Allows plain http for `services` and for the origin's links. Discovery is always https."),
+    verification: section({
+      signatures: signatures()
         .exactOptional()
-        .meta({
-          description: 'The hosts that this origin may link to. Default: any public host.',
-          example: ['*.acme.example'],
-        }),
-      allowHttp: flag()
-        .prefault(false)
-        .describe("Allows plain http for `services` and for the origin's links. Discovery is always https."),
-      verification: section({
-        signatures: signatures()
-          .exactOptional()
-          .meta({ description: 'Overrides `verification.signatures` for this origin.', example: 'whenListed' }),
-        expiredKeys: expiredKeys()
-          .exactOptional()
-          .meta({ description: 'Overrides `verification.expiredKeys` for this origin.', example: 'refuse' }),
-      }).describe('Verification rules for this origin. Omitted settings come from `verification`.'),
-    })
-    .superRefine((value, context) => {
-      const report = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message })
-      const { filesystem, keys, signingKeyFile, networkMirror, services } = value
-      const urls: [string[], string | undefined][] = [
-        [['networkMirror'], networkMirror],
-        ...Object.entries(services).map(([name, url]): [string[], string] => [['services', name], url]),
-      ]
-      for (const [path, url] of urls) {
-        if (url === undefined) continue
-        if (filesystem !== undefined) report(path, 'cannot be combined with filesystem; an origin has one source')
-        else if (url.startsWith('http:') && !value.allowHttp) {
-          report(path, 'expected an https URL (allowHttp: true at this origin allows http)')
-        }
-      }
-      for (const [name, file] of Object.entries({ keys, signingKeyFile })) {
-        if (file !== undefined && filesystem === undefined) report([name], 'applies only to an origin with filesystem')
-      }
-      if (keys !== undefined && signingKeyFile !== undefined) {
-        report(['signingKeyFile'], 'cannot be combined with keys: either the publishers sign, or the mirror does')
-      }
-      if (networkMirror === undefined) return
-      if (services['providers.v1'] !== undefined) report(['networkMirror'], 'cannot be combined with providers.v1')
-      if (value.verification.signatures !== 'whenListed') {
-        const advice = 'to accept its hashes, set verification: { signatures: whenListed } at this origin'
-        report(['networkMirror'], `a network mirror has no signatures; ${advice}`)
-      }
-    })
+        .meta({ description: 'Overrides `verification.signatures` for this origin.', example: 'whenListed' }),
+      expiredKeys: expiredKeys()
+        .exactOptional()
+        .meta({ description: 'Overrides `verification.expiredKeys` for this origin.', example: 'refuse' }),
+    }).describe('Verification rules for this origin. Omitted settings come from `verification`.'),
+  })
+}
+
+function checkSourceUrls({ filesystem, networkMirror, services, allowHttp }: OriginFields, report: Report): void {
+  const urls = [
+    { path: ['networkMirror'], url: networkMirror },
+    ...Object.entries(services).map(([name, url]) => ({ path: ['services', name], url })),
+  ]
+  for (const { path, url } of urls) {
+    if (url === undefined) continue
+    if (filesystem !== undefined) report(path, 'cannot be combined with filesystem; an origin has one source')
+    else if (url.startsWith('http:') && !allowHttp) {
+      report(path, 'expected an https URL (allowHttp: true at this origin allows http)')
+    }
+  }
+}
+
+function checkSigningKeys({ filesystem, keys, signingKeyFile }: OriginFields, report: Report): void {
+  for (const [name, file] of Object.entries({ keys, signingKeyFile })) {
+    if (file !== undefined && filesystem === undefined) report([name], 'applies only to an origin with filesystem')
+  }
+  if (keys !== undefined && signingKeyFile !== undefined) {
+    report(['signingKeyFile'], 'cannot be combined with keys: either the publishers sign, or the mirror does')
+  }
+}
+
+function checkNetworkMirror({ networkMirror, services, verification }: OriginFields, report: Report): void {
+  if (networkMirror === undefined) return
+  if (services['providers.v1'] !== undefined) report(['networkMirror'], 'cannot be combined with providers.v1')
+  if (verification.signatures !== 'whenListed') {
+    const advice = 'to accept its hashes, set verification: { signatures: whenListed } at this origin'
+    report(['networkMirror'], `a network mirror has no signatures; ${advice}`)
+  }
 }
 
 /** Credentials for one host that an origin's metadata links to. */

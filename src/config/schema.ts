@@ -14,6 +14,7 @@ import { expiredKeys, hostCredentials, origin, signatures } from './origin-schem
 import { policyRules } from './policy-schema.ts'
 import { prefetch } from './prefetch-schema.ts'
 import { programs } from './programs-schema.ts'
+import type { Report } from './schema-path.ts'
 import { shared } from './shared-schema.ts'
 import { checkSidecar, parent } from './sidecar-schema.ts'
 import { tokenName } from './token-schema.ts'
@@ -39,49 +40,59 @@ export type Config = z.output<ReturnType<typeof createSchema>> & {
 /** What one origin is allowed and how it is reached. */
 export type OriginConfig = Config['origins'][string]
 
+type ParsedSections = z.output<ReturnType<typeof createSections>>
+
 /** The schema of the configuration: `sections`, plus the defaults and rules that involve several of them. */
 export function createSchema(sections: ReturnType<typeof createSections>) {
   return sections.transform((config, context) => {
-    const { defaultOrigin } = config
+    const report: Report = (path, message) => context.addIssue({ code: 'custom', path: [...path], message })
     const registries = Object.keys(config.origins).filter((host) => config.origins[host]?.filesystem === undefined)
     // In-house origins add to the default registries. Only other registries replace them.
     const defaults = registries.length === 0 ? sections.shape.origins.parse(undefined) : {}
     const configured = { ...defaults, ...config.origins }
-    for (const [host, { filesystem }] of Object.entries(configured)) {
-      if (filesystem === undefined || /^[^*]+\./.test(host)) continue
-      const message = 'expected one host name with a dot, such as tf.acme.example'
-      context.addIssue({ code: 'custom', path: ['origins', host], message })
-    }
-    for (const host of Object.keys(configured).filter(findProgramAt)) {
-      const message = 'this host is not a registry; to serve its program, add "programs: {}" instead'
-      context.addIssue({ code: 'custom', path: ['origins', host], message })
-    }
-    if (defaultOrigin !== undefined && findOriginKey(Object.keys(configured), defaultOrigin) === undefined) {
-      const message = 'expected one of the origins; name the host under "origins" too'
-      context.addIssue({ code: 'custom', path: ['defaultOrigin'], message })
-    }
-    for (const listener of config.listen.dualStack
-      ? [config.listen, config.admin !== 'off' && config.admin.listen]
-      : []) {
-      if (listener && 'host' in listener && listener.host === '0.0.0.0') listener.host = '::'
-    }
-    const stateDir = config.stateDir ?? resolve(config.dataDir, 'state')
-    const origins = Object.fromEntries(
-      Object.entries(configured).map(([host, settings]) => {
-        const ownDefault = host === OPENTOFU_REGISTRY ? { signatures: 'whenListed' as const } : {}
-        const verification = { ...config.verification, ...ownDefault, ...settings.verification }
-        return [host, { ...settings, verification }]
-      }),
-    )
-    const admin = completeAdmin(config.admin, config.listen, (path, message) =>
-      context.addIssue({ code: 'custom', path: [...path], message }),
-    )
-    checkAuth(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
-    const origin = parseHostname(defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
+    checkOriginHosts(configured, config.defaultOrigin, report)
+    if (config.listen.dualStack) enableDualStack(config)
+    const admin = completeAdmin(config.admin, config.listen, report)
+    checkAuth(config, report)
+    checkSidecar(config, report)
     const mode = config.seed === undefined ? config.mode : 'sealed'
-    checkSidecar(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
-    return { ...config, mode, admin, stateDir, origins, defaultOrigin: origin }
+    const stateDir = config.stateDir ?? resolve(config.dataDir, 'state')
+    const origins = withVerificationDefaults(configured, config.verification)
+    const defaultOrigin = parseHostname(config.defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
+    return { ...config, mode, admin, stateDir, origins, defaultOrigin }
   })
+}
+
+function checkOriginHosts(origins: ParsedSections['origins'], defaultOrigin: string | undefined, report: Report): void {
+  const hosts = Object.keys(origins)
+  for (const [host, { filesystem }] of Object.entries(origins)) {
+    if (filesystem === undefined || /^[^*]+\./.test(host)) continue
+    report(['origins', host], 'expected one host name with a dot, such as tf.acme.example')
+  }
+  for (const host of hosts.filter(findProgramAt)) {
+    report(['origins', host], 'this host is not a registry; to serve its program, add "programs: {}" instead')
+  }
+  if (defaultOrigin !== undefined && findOriginKey(hosts, defaultOrigin) === undefined) {
+    report(['defaultOrigin'], 'expected one of the origins; name the host under "origins" too')
+  }
+}
+
+/** Changes the listeners on `0.0.0.0` to `::`, in place. */
+function enableDualStack(config: ParsedSections): void {
+  const listeners = config.admin === 'off' ? [config.listen] : [config.listen, config.admin.listen]
+  for (const listener of listeners) {
+    if ('host' in listener && listener.host === '0.0.0.0') listener.host = '::'
+  }
+}
+
+function withVerificationDefaults(origins: ParsedSections['origins'], defaults: ParsedSections['verification']) {
+  return Object.fromEntries(
+    Object.entries(origins).map(([host, settings]) => {
+      const hostDefaults = host === OPENTOFU_REGISTRY ? { signatures: 'whenListed' as const } : {}
+      const verification = { ...defaults, ...hostDefaults, ...settings.verification }
+      return [host, { ...settings, verification }]
+    }),
+  )
 }
 
 /** Undefined unless there is exactly one host, and it is not a pattern. */

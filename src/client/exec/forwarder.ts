@@ -32,6 +32,23 @@ export interface Forwarder extends Disposable {
   request(path: string, request: HttpRequest): Promise<MirrorResponse>
 }
 
+/** One request to the forwarder. */
+interface Exchange {
+  /** The forwarder's URL, with its secret. */
+  readonly base: string
+  /** Relative to `base`. */
+  readonly path: string
+  readonly incoming: IncomingMessage
+  readonly outgoing: ServerResponse
+}
+
+interface ForwardParts {
+  readonly mirror: OpenMirror
+  readonly fallback: RegistryFallback
+  readonly traffic: Traffic
+  readonly forwarder: Forwarder
+}
+
 /** Starts the forwarder, which adds the CA and the token that the command does not have. */
 export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Promise<Forwarder> {
   const secret = randomBytes(24).toString('hex')
@@ -70,31 +87,43 @@ export function isSameSecret(text: unknown, secret: string): boolean {
   return timingSafeEqual(hash('sha256', String(text), 'buffer'), hash('sha256', secret, 'buffer'))
 }
 
-async function forward(
-  {
-    base,
-    path,
-    incoming,
-    outgoing,
-  }: { base: string; path: string; incoming: IncomingMessage; outgoing: ServerResponse },
-  {
-    mirror,
-    fallback,
-    traffic,
-    forwarder,
-  }: { mirror: OpenMirror; fallback: RegistryFallback; traffic: Traffic; forwarder: Forwarder },
-): Promise<void> {
-  const { profile, isBuiltIn } = mirror
+async function forward(exchange: Exchange, parts: ForwardParts): Promise<void> {
+  const { mirror, fallback, traffic, forwarder } = parts
+  if (isFromClient(exchange)) traffic.expect(exchange.path)
+  const bypass = findGitBypass(exchange.path, mirror)
+  if (bypass !== undefined) return redirectToGitHost(exchange, traffic, bypass.reason)
+  const response = await requestFromMirror(exchange, fallback)
+  if (getStatus(response) < 400) await relaySuccess(exchange, response, forwarder)
+  else await handleErrorResponse(exchange, response, parts)
+}
+
+/** False for the requests of Terramirror's own commands. */
+function isFromClient({ incoming }: Exchange): boolean {
+  return incoming.headers['user-agent'] !== OWN_USER_AGENT
+}
+
+function getStatus({ statusCode = 502 }: MirrorResponse): number {
+  return statusCode
+}
+
+/** Undefined unless this is a git request that must go to the host instead of the mirror. */
+function findGitBypass(path: string, { profile }: OpenMirror): { reason?: string } | undefined {
   const repository = findRepository(path)
-  const isFromClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
-  if (isFromClient) traffic.expect(path)
-  const bypass = (reason?: string): void => {
-    traffic.bypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
-    outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
-  }
-  if (!repository && GIT_REFS.test(path)) return bypass('a mirror cannot serve that name')
-  if (repository && !matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return bypass()
-  if (repository && path.endsWith('=git-receive-pack')) return bypass('a push')
+  if (!repository) return GIT_REFS.test(path) ? { reason: 'a mirror cannot serve that name' } : undefined
+  if (!matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return {}
+  return path.endsWith('=git-receive-pack') ? { reason: 'a push' } : undefined
+}
+
+function redirectToGitHost({ path, outgoing }: Exchange, traffic: Traffic, reason: string | undefined): void {
+  const repository = findRepository(path)
+  traffic.bypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
+  outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
+}
+
+function requestFromMirror(
+  { path, incoming, outgoing }: Exchange,
+  fallback: RegistryFallback,
+): Promise<MirrorResponse> {
   const clientGone = new AbortController()
   outgoing.once('close', () => outgoing.writableFinished || clientGone.abort())
   const { method } = incoming
@@ -102,33 +131,40 @@ async function forward(
   // Only version lists are large, and they are passed on unread.
   if (path.endsWith('/versions')) Object.assign(headers, pick(incoming.headers, /^accept-encoding$/))
   const body = method === 'POST' ? incoming : undefined
-  const response = await fallback.request(
-    path,
-    { method, headers, body, signal: clientGone.signal },
-    incoming.headers.authorization,
-  )
-  const { statusCode: status = 502, statusMessage } = response
-  if (isFromClient && status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
+  return fallback.request(path, { method, headers, body, signal: clientGone.signal }, incoming.headers.authorization)
+}
+
+async function relaySuccess(exchange: Exchange, response: MirrorResponse, forwarder: Forwarder): Promise<void> {
+  const { base, path, incoming, outgoing } = exchange
+  const status = getStatus(response)
+  if (isFromClient(exchange) && status === 200 && incoming.method === 'GET' && DOWNLOAD_METADATA.test(path)) {
     const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }
-  if (status < 400) {
-    const module = findLocatedModule(path)
-    if (module) await forwarder.onLocation?.(module, String(response.headers['x-terraform-get'] ?? ''))
-    outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
-    return await pipeline(response, outgoing)
-  }
+  const module = findLocatedModule(path)
+  if (module) await forwarder.onLocation?.(module, String(response.headers['x-terraform-get'] ?? ''))
+  outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
+  await pipeline(response, outgoing)
+}
+
+/** Sends the client to the origin where that is allowed. Otherwise records the error and passes it on. */
+async function handleErrorResponse(exchange: Exchange, response: MirrorResponse, parts: ForwardParts): Promise<void> {
+  const { base, path, incoming, outgoing } = exchange
+  const { mirror, fallback, traffic } = parts
   const text = await readBody(response, new URL(base))
   const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
-  if (repository && (isBuiltIn || UNFETCHABLE.test(code))) return bypass('the mirror cannot fetch it')
-  const detour = isFromClient ? await fallback.findDetour(path, code) : undefined
-  if (detour !== undefined) {
-    traffic.bypass(detour.name, `the mirror failed with ${code}`)
-    return void outgoing.writeHead(detour.status, detour.headers).end(detour.body)
+  if (findRepository(path) && (mirror.isBuiltIn || UNFETCHABLE.test(code)))
+    return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
+  const redirect = isFromClient(exchange) ? await fallback.findDetour(path, code) : undefined
+  if (redirect !== undefined) {
+    traffic.bypass(redirect.name, `the mirror failed with ${code}`)
+    return void outgoing.writeHead(redirect.status, redirect.headers).end(redirect.body)
   }
-  if (isFromClient && status === 404) traffic.miss(path)
+  const status = getStatus(response)
+  const { statusMessage } = response
+  if (isFromClient(exchange) && status === 404) traffic.miss(path)
   const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
-  if (method !== 'HEAD')
+  if (incoming.method !== 'HEAD')
     traffic.reject(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)

@@ -31,6 +31,12 @@ export interface WantedProgram {
   readonly required?: RequiredVersion | undefined
 }
 
+interface ProgramArgument {
+  readonly program: Program
+  /** The version or range, if the argument has one. */
+  readonly text: string | undefined
+}
+
 /**
  * Resolves the arguments of `install`. A program without a version gets it from `versionFiles`, if there are any.
  * Otherwise the order of precedence is a variable, the nearest version file in or above `directory`, and
@@ -43,27 +49,17 @@ export async function readWantedPrograms(
   versionFiles: readonly string[] = [],
 ): Promise<WantedProgram[]> {
   const named = joinVersions(args).map(parseProgramArgument)
-  const open = named.filter(({ text }) => text === undefined).map(({ program }) => program)
-  const searches = versionFiles.length === 0
-  const pins = searches && (named.length === 0 || open.length > 0) ? await findPins(directory) : []
-  const candidates = open.length > 0 ? open : named.map(({ program }) => program)
-  const only = candidates.length === 1 ? candidates[0] : undefined
-  for (const file of versionFiles) pins.push(...(await readFilePins(file, only)))
+  const hasVersionFiles = versionFiles.length > 0
+  const pins = hasVersionFiles ? await readGivenPins(named, versionFiles) : await searchPinsIfNeeded(named, directory)
   const pinned = Array.from(new Set(pins.map(({ program }) => program)), (program) => ({ program, text: undefined }))
   const requested: WantedProgram[] = []
   for (const { program, text } of named.length > 0 ? named : pinned) {
     if (requested.some((each) => each.program === program))
       throw wrongUse(`${program.name} is named twice, but a directory has room for one version`)
     const own = pins.filter((pin) => pin.program === program)
-    if (text !== undefined) {
-      requested.push({ ...fromArgument(program, text), overruled: searches ? [] : own })
-      continue
-    }
-    const [pin, ...overruled] = searches ? [...readVariablePins(program), ...own] : own
-    if (pin === undefined && !searches)
-      throw wrongUse(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
-    const required = searches ? await readRequiredVersion(program, directory) : undefined
-    requested.push(pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required))
+    if (text !== undefined) requested.push({ ...fromArgument(program, text), overruled: hasVersionFiles ? own : [] })
+    else if (hasVersionFiles) requested.push(fromGivenFiles(program, own, versionFiles))
+    else requested.push(await fromDefaultSources(program, own, directory))
   }
   if (requested.length > 0) return requested
   const files = '.terraform-version, .opentofu-version, .terragrunt-version, mise.toml, .tool-versions'
@@ -97,13 +93,40 @@ function joinVersions(args: readonly string[]): string[] {
   return joined
 }
 
-function parseProgramArgument(arg: string): { program: Program; text: string | undefined } {
+function parseProgramArgument(arg: string): ProgramArgument {
   const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(arg) ?? []
   const program = findProgramNamed(name)
   if (program === undefined) {
     throw wrongUse(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
   }
   return { program, text: text?.trim() }
+}
+
+/** The pins in the files of `--version-file`. */
+async function readGivenPins(named: readonly ProgramArgument[], versionFiles: readonly string[]): Promise<Pin[]> {
+  const unversioned = named.filter(({ text }) => text === undefined)
+  const candidates = unversioned.length > 0 ? unversioned : named
+  const only = candidates.length === 1 ? candidates[0]?.program : undefined
+  const pins: Pin[] = []
+  for (const file of versionFiles) pins.push(...(await readFilePins(file, only)))
+  return pins
+}
+
+async function searchPinsIfNeeded(named: readonly ProgramArgument[], directory: string): Promise<Pin[]> {
+  const isNeeded = named.length === 0 || named.some(({ text }) => text === undefined)
+  return isNeeded ? await findPins(directory) : []
+}
+
+function fromGivenFiles(program: Program, pins: readonly Pin[], versionFiles: readonly string[]): WantedProgram {
+  const [pin, ...overruled] = pins
+  if (pin !== undefined) return { ...fromPin(pin), overruled }
+  throw wrongUse(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
+}
+
+async function fromDefaultSources(program: Program, pins: readonly Pin[], directory: string): Promise<WantedProgram> {
+  const [pin, ...overruled] = [...readVariablePins(program), ...pins]
+  const required = await readRequiredVersion(program, directory)
+  return pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required)
 }
 
 function fromArgument(program: Program, text: string): WantedProgram {
