@@ -8,7 +8,7 @@ import type { Screen } from './screen.ts'
 /** The processes and resources that every step of the demo uses. */
 export interface Cast {
   readonly screen: Screen
-  readonly folder: DemoFolder
+  readonly directory: DemoFolder
   readonly origin: Origin
   readonly mirror: Mirror
   readonly client: Client

@@ -65,7 +65,7 @@ export async function publishModules({ origin, inHouseDir, callers }: Stage): Pr
 /** Publishes a module in a git repository, and returns its source. Undefined if git is not installed. */
 export async function publishRepository(origin: TestOrigin, opened: AsyncDisposableStack): Promise<string | undefined> {
   if (spawnSync('git', ['--version']).status !== 0) return undefined
-  const repository = opened.use(await GitRepository.make())
+  const repository = opened.use(await GitRepository.create())
   await repository.commit({ 'main.tf': '# The network of the demo.\n' }, { annotated: 'v1.4.0' })
   origin.serveGit('platform/network', { path: repository.path })
   return `git::https://${GIT_HOST}/git/platform/network.git?ref=v1.4.0`

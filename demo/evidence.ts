@@ -14,8 +14,8 @@ export async function showFlow(
   screen.picture(
     drawFlow({
       client: client.program,
-      asked: clientRequests.length,
-      gotBytes: clientRequests.reduce((sum, { bytes = 0 }) => sum + bytes, 0),
+      clientRequests: clientRequests.length,
+      receivedBytes: clientRequests.reduce((sum, { bytes = 0 }) => sum + bytes, 0),
       fetched: originRequests && {
         requests: originRequests.length,
         archives: originRequests.filter(({ kind }) => kind === 'archive').length,
@@ -48,7 +48,7 @@ export async function showStatedHashes({ screen, mirror, cache }: Cast): Promise
   const listed = new Set<string>()
   const lines: string[] = []
   for (const { address, version, platform } of await cache.archives()) {
-    const { archives } = await mirror.versionDocument(address, version, platform)
+    const { archives } = await mirror.fetchVersionMetadata(address, version, platform)
     for (const { hashes } of Object.values(archives)) for (const hash of hashes) listed.add(hash)
     const others = Object.keys(archives).filter((each) => each !== platform)
     lines.push(

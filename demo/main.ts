@@ -55,7 +55,7 @@ async function runDemo(screen: Screen, { keep }: DemoOptions, signal: AbortSigna
   } finally {
     if (!keep) await directory[Symbol.asyncDispose]()
   }
-  screen.say(keep ? `  kept: ${directory.path}` : `  ${directory.path} is removed`)
+  screen.print(keep ? `  kept: ${directory.path}` : `  ${directory.path} is removed`)
 }
 
 /** Aborts on the first termination signal, or when the output pipe closes. Later signals are ignored. */
@@ -70,7 +70,7 @@ function createScreen({ plain }: DemoOptions): Screen {
   const { stdout, env } = process
   return new Screen({
     write: (text) => stdout.write(text),
-    colours: !plain && wantsColours(env, stdout.isTTY === true),
+    colors: !plain && wantsColours(env, stdout.isTTY === true),
     unicode: speaksUnicode(env),
     pictures: !plain,
   })

@@ -96,7 +96,7 @@ export class Mirror implements AsyncDisposable {
    * Requests a path below the base URL, as a client does.
    * @throws Error if there is no response
    */
-  async ask(path: string): Promise<{ url: string; status: number; requestId: string; body: Buffer }> {
+  async get(path: string): Promise<{ url: string; status: number; requestId: string; body: Buffer }> {
     const url = new URL(path, this.url).href
     const { statusCode, headers, body } = await request(url, { dispatcher: this.#agent, signal: this.#signal })
     return {
@@ -108,17 +108,17 @@ export class Mirror implements AsyncDisposable {
   }
 
   /** Fetches `VERSION.json`. Waits for the platform's `h1:` hash, which is computed in the background. */
-  async versionDocument(provider: string, version: string, platform: string): Promise<VersionDocument> {
+  async fetchVersionMetadata(provider: string, version: string, platform: string): Promise<VersionDocument> {
     const path = `${provider}/${version}.json`
-    const read = async () => JSON.parse((await this.ask(path)).body.toString()) as VersionDocument
+    const read = async () => JSON.parse((await this.get(path)).body.toString()) as VersionDocument
     const complete = ({ archives }: VersionDocument): boolean =>
       archives[platform]?.hashes.some((hash) => hash.startsWith('h1:')) === true
     return this.#pollUntil(read, complete)
   }
 
   /** Returns false if the mirror does not list the version before the timeout. */
-  async lists(provider: string, version: string): Promise<boolean> {
-    const read = async () => JSON.parse((await this.ask(`${provider}/index.json`)).body.toString())
+  async waitUntilListed(provider: string, version: string): Promise<boolean> {
+    const read = async () => JSON.parse((await this.get(`${provider}/index.json`)).body.toString())
     const document = await this.#pollUntil(read, ({ versions }) => versions[version] !== undefined)
     return document.versions[version] !== undefined
   }
@@ -127,8 +127,8 @@ export class Mirror implements AsyncDisposable {
    * The log entries since the last call, including every request that has already been answered. The log is in order,
    * so an extra request marks the end. That request is omitted.
    */
-  async newEntries(): Promise<LogEntry[]> {
-    const { requestId } = await this.ask('/healthz')
+  async readNewLogEntries(): Promise<LogEntry[]> {
+    const { requestId } = await this.get('/healthz')
     const isMark = (line: string): boolean => line.includes(requestId)
     await this.#pollUntil(
       async () => this.#log,

@@ -2,8 +2,8 @@
 export interface Flow {
   readonly client: string
   /** The number of requests from the client to the mirror. */
-  readonly asked: number
-  readonly gotBytes: number
+  readonly clientRequests: number
+  readonly receivedBytes: number
   /** The mirror's requests to the origin, and how many were for archives. Undefined if the origin has stopped. */
   readonly fetched: { readonly requests: number; readonly archives: number } | undefined
   readonly archives: number
@@ -15,7 +15,7 @@ export function drawFlow(traffic: Flow): string[] {
   const client = box([traffic.client])
   const mirror = box(['Terramirror'])
   const origin = box([traffic.fetched === undefined ? 'origin: gone' : 'origin registry'])
-  const left = arrows(`${traffic.asked} requests`, formatSize(traffic.gotBytes))
+  const left = arrows(`${traffic.clientRequests} requests`, formatSize(traffic.receivedBytes))
   const right =
     traffic.fetched === undefined
       ? noArrows('no way there')

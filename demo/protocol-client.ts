@@ -55,7 +55,7 @@ async function installOne(task: {
 }): Promise<Locked> {
   const { mirror, directory, source, locked, transcript } = task
   const get = async (path: string): Promise<{ url: string; body: Buffer }> => {
-    const { url, status, body } = await mirror.ask(path)
+    const { url, status, body } = await mirror.get(path)
     transcript.push(`get ${url}`, `  ${status}, ${body.length} bytes`)
     if (status !== 200) throw new Refusal(`  ${JSON.parse(body.toString()).error}`)
     return { url, body }

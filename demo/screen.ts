@@ -3,7 +3,7 @@ import { stripVTControlCharacters, styleText } from 'node:util'
 /** Where the demo writes, and what that output can display. */
 export interface ScreenOptions {
   readonly write: (text: string) => void
-  readonly colours: boolean
+  readonly colors: boolean
   /** If false, lines and symbols are drawn in ASCII. */
   readonly unicode: boolean
   /** If false, diagrams are omitted. */
@@ -36,7 +36,7 @@ export class Screen {
     this.#options = options
   }
 
-  say(text = ''): void {
+  print(text = ''): void {
     this.#line(text)
   }
 
@@ -64,7 +64,7 @@ export class Screen {
   }
 
   /** Shows whether the mirror passed a check. */
-  verdict(passed: boolean, text: string): void {
+  checkResult(passed: boolean, text: string): void {
     this.#line(`  ${passed ? styleText('green', `✔ ${text}`, FORCE) : styleText('red', `✘ ${text}`, FORCE)}`)
   }
 
@@ -78,8 +78,8 @@ export class Screen {
 
   #line(styled: string): void {
     this.lines.push(styled)
-    const { colours, unicode, write } = this.#options
-    const text = colours ? styled : stripVTControlCharacters(styled)
+    const { colors, unicode, write } = this.#options
+    const text = colors ? styled : stripVTControlCharacters(styled)
     write(`${unicode ? text : toAscii(text)}\n`)
   }
 }

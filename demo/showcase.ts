@@ -66,7 +66,7 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
   const mirror = opened.use(
     await startMirror({
       origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY, VENDOR] },
-      folder: directory,
+      directory,
       config: configure({ origin, site, callers, hasGit: repository !== undefined }, getToken),
       version: manifest.version,
       now: () => daysAgo(daysBehind).getTime(),
@@ -90,7 +90,7 @@ export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSigna
   const asJob = { headers: getAuthHeaders(callers[0] as Caller) }
   await mirror.index('hashicorp/aws', asJob)
   await mirror.version('hashicorp/aws', '6.22.0', asJob)
-  await mirror.ask((await site.publish('terraform', '1.13.5')).archive)
+  await mirror.request((await site.publish('terraform', '1.13.5')).archive)
   if (repository !== undefined) {
     const { json } = await askAdmin(mirror, '/warm', { method: 'POST', body: { modules: [{ source: repository }] } })
     await askAdmin(mirror, `/jobs/${json.id}/events`)
@@ -115,7 +115,7 @@ export async function causeTrouble({ origin, mirror, asJob }: Showcase): Promise
     'hashicorp/random?version=3.9.0&platform=linux_amd64',
     'terraform-aws-modules/vpc/aws?version=7.0.0',
   ])
-    await mirror.ask(`/v1/client/explain/${REGISTRY}/${requirement}`, asJob)
+    await mirror.request(`/v1/client/explain/${REGISTRY}/${requirement}`, asJob)
   origin.fault({ host: VENDOR }, { status: 503 })
   await mirror.index(`${VENDOR}/lumenfold/waf`, asJob)
 }

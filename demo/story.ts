@@ -28,8 +28,8 @@ export class BrokenPromise extends Error {}
  * @throws BrokenPromise if a check fails, or the signal's reason if it aborts
  */
 export async function tellStory(screen: Screen, directory: DemoFolder, signal: AbortSignal): Promise<void> {
-  screen.say('Terramirror, shown on this machine alone: an origin registry, a mirror, and a client that installs')
-  screen.say('two providers. Every fact is read from their logs, documents and files while it happens.')
+  screen.print('Terramirror, shown on this machine alone: an origin registry, a mirror, and a client that installs')
+  screen.print('two providers. Every fact is read from their logs, documents and files while it happens.')
 
   screen.heading('1. Start an origin and a mirror')
   await using origin = await Origin.start(directory.env, signal)
@@ -39,7 +39,7 @@ export async function tellStory(screen: Screen, directory: DemoFolder, signal: A
   const client = await chooseClient({ directory, mirror, requirements, signal })
   const context = {
     screen,
-    folder: directory,
+    directory,
     origin,
     mirror,
     client,
@@ -77,10 +77,10 @@ async function chooseClient(parts: {
   return createCliClient({ program, env, cliConfigFile, caBundleFile: mirror.caBundleFile, signal, shorten })
 }
 
-function introduce({ screen, folder, origin, mirror, client }: Cast, configFile: string): void {
+function introduce({ screen, directory, origin, mirror, client }: Cast, configFile: string): void {
   const { address, host, published } = origin.facts
-  screen.command(`${folder.variable.slice(1)}=${folder.path}`)
-  screen.command(`npm start -- --config ${folder.shorten(configFile)}`)
+  screen.command(`${directory.variable.slice(1)}=${directory.path}`)
+  screen.command(`npm start -- --config ${directory.shorten(configFile)}`)
   screen.facts('origin', [
     `${host} at ${address}, process ${origin.pid}, publishes:`,
     ...published.map(
@@ -96,12 +96,12 @@ function introduce({ screen, folder, origin, mirror, client }: Cast, configFile:
 async function installFirst(context: Cast, directory: string): Promise<Map<string, string>> {
   const { screen, origin, client } = context
   screen.heading('2. Install through the mirror')
-  screen.command(`cd ${context.folder.shorten(directory)}`)
+  screen.command(`cd ${context.directory.shorten(directory)}`)
   screen.command(client.setUp)
-  const { ok, asked } = await install(context, directory, { upgrade: false })
+  const { ok, clientRequests } = await install(context, directory, { upgrade: false })
   const fetched = await origin.newRequests()
-  await showFlow(context, asked, fetched)
-  screen.facts('asked', [countAsked(asked)])
+  await showFlow(context, clientRequests, fetched)
+  screen.facts('asked', [countAsked(clientRequests)])
   screen.facts('fetched', [countFetched(fetched)])
   const keyIds = await showVerification(context)
   const listed = await showStatedHashes(context)
@@ -127,14 +127,14 @@ async function installTamperedVersion(context: Cast, directory: string): Promise
     `publishes ${provider} ${version}, signed with key ${keyId} like the last,`,
     'and changes one byte of its archives on their way',
   ])
-  check(screen, await mirror.lists(source, version), `the mirror lists ${version}`)
+  check(screen, await mirror.waitUntilListed(source, version), `the mirror lists ${version}`)
   await origin.newRequests()
-  const { ok, asked } = await install(context, directory, { upgrade: true })
+  const { ok, clientRequests } = await install(context, directory, { upgrade: true })
   const fetched = (await origin.newRequests()).filter(({ kind }) => kind === 'archive')
   screen.facts('fetched', [
     `${countFetched(fetched)} from the origin, which answered ${fetched.map(({ status }) => status).join(', ')}`,
   ])
-  const rejection = asked.findLast(({ err }) => err !== undefined)
+  const rejection = clientRequests.findLast(({ err }) => err !== undefined)
   screen.facts('refused', [
     `${rejection?.status} ${rejection?.err?.code}`,
     rejection?.err?.message ?? 'the log of the mirror has no refusal',
@@ -160,17 +160,17 @@ async function installWithoutOrigin(context: Cast, first: string, before: Readon
   screen.heading('4. The origin is gone; install again elsewhere')
   screen.command(`kill ${origin.pid}`)
   screen.facts('origin', [`process ${origin.pid} ended (${await origin.stop()})`])
-  const { shorten } = context.folder
-  const directory = await context.folder.cloneConfiguration(first, 'second')
+  const { shorten } = context.directory
+  const directory = await context.directory.cloneConfiguration(first, 'second')
   const [from, to] = [shorten(first), shorten(directory)]
   screen.command(`mkdir ${to} && cd ${to}`)
   screen.command(`cp ${from}/${CONFIGURATION_FILE} ${from}/${LOCK_FILE} .`)
   screen.command(client.setUp)
-  const { ok, asked } = await install(context, directory, { upgrade: false })
-  await showFlow(context, asked, undefined)
-  screen.facts('asked', [countAsked(asked)])
-  screen.facts('answered', [countOutcomes(asked)])
-  const loggedError = asked.find(({ err }) => err !== undefined)?.err
+  const { ok, clientRequests } = await install(context, directory, { upgrade: false })
+  await showFlow(context, clientRequests, undefined)
+  screen.facts('asked', [countAsked(clientRequests)])
+  screen.facts('answered', [countOutcomes(clientRequests)])
+  const loggedError = clientRequests.find(({ err }) => err !== undefined)?.err
   if (loggedError !== undefined) screen.facts('log', [`${loggedError.code}: ${loggedError.message}`])
 
   const after = await installedIn(directory)
@@ -193,16 +193,16 @@ async function install(
   { screen, mirror, client }: Cast,
   directory: string,
   options: InstallOptions,
-): Promise<{ ok: boolean; asked: LogEntry[] }> {
+): Promise<{ ok: boolean; clientRequests: LogEntry[] }> {
   const command = client.command(options)
   if (command !== undefined) screen.command(command)
-  await mirror.newEntries()
+  await mirror.readNewLogEntries()
   const { ok, transcript } = await client.install(directory, options)
   screen.output(transcript)
-  return { ok, asked: protocolRequests(await mirror.newEntries()) }
+  return { ok, clientRequests: protocolRequests(await mirror.readNewLogEntries()) }
 }
 
 function check(screen: Screen, passed: boolean, text: string): void {
-  screen.verdict(passed, text)
+  screen.checkResult(passed, text)
   if (!passed) throw new BrokenPromise(text)
 }

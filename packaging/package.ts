@@ -20,7 +20,7 @@ const COPIED: Readonly<Record<string, string>> = {
 export interface PackageOptions {
   readonly architecture: Architecture
   /** The output directory. It is created if necessary. */
-  readonly folder: string
+  readonly directory: string
   /** The modification time of every file, in seconds. */
   readonly time: number
   /** The gzip compression level. Default: 6. */
@@ -32,7 +32,7 @@ export interface PackageOptions {
  * on a machine without Node.js, npm or a network. See docs/install.md.
  * @returns the path of the file
  */
-export async function writePackage({ architecture, folder, ...options }: PackageOptions): Promise<string> {
+export async function writePackage({ architecture, directory, ...options }: PackageOptions): Promise<string> {
   const parent = await mkdtemp(join(tmpdir(), 'terramirror-package-'))
   try {
     const { manifest, packages } = await writeApplication(join(parent, 'application'))
@@ -46,8 +46,8 @@ export async function writePackage({ architecture, folder, ...options }: Package
     await rm(join(root, 'lib/sbom.cdx.json'))
     await writeFile(join(root, 'sbom.cdx.json'), createSbom(manifest, [...packages, nodePackage(architecture)].sort()))
     await writeFile(join(root, 'SHA256SUMS'), await sumUp(root))
-    await mkdir(folder, { recursive: true })
-    const file = join(folder, `${name}.tar.gz`)
+    await mkdir(directory, { recursive: true })
+    const file = join(directory, `${name}.tar.gz`)
     await writeArchive(file, { parent, name, ...options })
     return file
   } finally {
@@ -77,7 +77,7 @@ async function main(requested: readonly string[]): Promise<void> {
   const time = await findBuildTime(process.env)
   for (const architecture of ARCHITECTURES) {
     if (requested.length > 0 && !requested.includes(architecture)) continue
-    const file = await writePackage({ architecture, folder: directory, time })
+    const file = await writePackage({ architecture, directory, time })
     process.stdout.write(`${relative(process.cwd(), file)}\n`)
   }
   // Also lists the archives that an earlier run left.

@@ -32,7 +32,7 @@ async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): P
 
   const time = await findBuildTime(process.env)
   for (const architecture of ARCHITECTURES) {
-    const file = await writePackage({ architecture, folder: RELEASE_DIRECTORY, time })
+    const file = await writePackage({ architecture, directory: RELEASE_DIRECTORY, time })
     const sbom = run('tar', ['-xOzf', file, `terramirror-${version}-linux-${architecture}/sbom.cdx.json`])
     await writeFile(file.replace(/\.tar\.gz$/, '.cdx.json'), `${sbom}\n`)
   }

@@ -27,7 +27,7 @@ const args = process.argv.slice(2)
 const program = await createProgram({
   version: existsSync(COMMIT) ? `${version} (commit ${readFileSync(COMMIT, 'utf8')})` : version,
   // The arguments of `exec` are another program's, and name none of our commands.
-  words: args[0] === 'exec' ? args.slice(0, 1) : args,
+  args: args[0] === 'exec' ? args.slice(0, 1) : args,
   serve,
 })
 

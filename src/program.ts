@@ -47,12 +47,12 @@ const NO_COMMAND =
 interface ProgramParts {
   readonly version: string
   /** The arguments of the program. Only the commands that they name are loaded completely. */
-  readonly words: readonly string[]
+  readonly args: readonly string[]
   readonly serve: (options: ConfigOptions) => Promise<void>
 }
 
 /** Joins the commands of all parts into one command line. */
-export async function createProgram({ version, words, serve }: ProgramParts): Promise<Command> {
+export async function createProgram({ version, args, serve }: ProgramParts): Promise<Command> {
   const program = new Command('terramirror')
     .description(
       'A caching pull-through mirror for Terraform and OpenTofu.\nWithout a command it runs the mirror, as "terramirror serve" does.',
@@ -63,14 +63,14 @@ export async function createProgram({ version, words, serve }: ProgramParts): Pr
     .addHelpText('after', EXAMPLES)
     .addHelpText('after', describeManual)
   addServerCommands(program, serve)
-  await addLazyCommands(program, CLIENT_COMMANDS, words)
+  await addLazyCommands(program, CLIENT_COMMANDS, args)
   addClientConfig(program)
   addConfig(program)
   addDoctor(program)
   addGateway(program)
   addToken(program)
-  await addLazyCommands(program, OPERATOR_COMMANDS, words)
-  await addCompletion(program, words)
+  await addLazyCommands(program, OPERATOR_COMMANDS, args)
+  await addCompletion(program, args)
   groupCommands(program, COMMAND_GROUPS)
   return program
 }

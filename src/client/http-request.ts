@@ -29,7 +29,7 @@ export type HttpRequest = Pick<TransportRequest, 'method' | 'headers' | 'signal'
  * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`
  */
 export function sendRequest(url: URL, agent: Agent, request: HttpRequest = {}): Promise<IncomingMessage> {
-  const limits = { connectMs: CONNECT_LIMIT_MS, silenceMs: IDLE_TIMEOUT_MS }
+  const limits = { connectMs: CONNECT_LIMIT_MS, idleTimeoutMs: IDLE_TIMEOUT_MS }
   return sendHttp(url, { ...request, ...limits, agent }).catch((error: TransportError) => {
     const isTls = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(error.code ?? '')
     const problem = isTls ? `the certificate of ${url.host} is not trusted` : `cannot reach ${url.host}`

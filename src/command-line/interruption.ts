@@ -19,7 +19,7 @@ export class Interruption implements Disposable {
     return this.#ended.signal
   }
 
-  get hasCome(): boolean {
+  get wasInterrupted(): boolean {
     return this.#firstAt !== undefined
   }
 

@@ -7,7 +7,7 @@ export interface ConfigDocument {
   /** Maps, lists and scalars. An empty file is an empty map. */
   readonly settings: unknown
   /** The position of the key, or of its nearest ancestor in the file: `config.yaml:3:5`. */
-  place(path: KeyPath): string
+  locate(path: KeyPath): string
 }
 
 /**
@@ -32,7 +32,7 @@ export function parseConfigDocument(pasted: string, name: string): ConfigDocumen
     throw new MirrorError('CONFIGURATION', distinct.join('\n'), { problems: distinct })
   }
   const settings = toSettings(document, name)
-  return { settings, place: (path) => formatPosition(findOffset(document, path)) }
+  return { settings, locate: (path) => formatPosition(findOffset(document, path)) }
 }
 
 /** Removes copy-and-paste artifacts: a code fence, and no-break spaces before keys and values. Positions stay. */

@@ -70,7 +70,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   const filled = await interpolate(settings, { env: options.env, directory: source.directory, report })
   const locate = (path: KeyPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
-    return isOverride ? '--set' : source.document.place(path)
+    return isOverride ? '--set' : source.document.locate(path)
   }
   assertNoProblems(problems, locate)
   for (const { path, placeholder } of listShellVariables(settings, options.env)) {

@@ -24,7 +24,7 @@ export async function checkAdmin(context: CheckContext, signal: AbortSignal): Pr
   const report = findingsAbout('admin API')
   const { admin } = context.config
   if (admin === 'off') return [report.ok('admin is off')]
-  if (context.otherUser !== undefined) return [report.closed(context.config.stateDir, context.otherUser)]
+  if (context.otherUser !== undefined) return [report.inaccessible(context.config.stateDir, context.otherUser)]
   const directory = 'socket' in admin.listen ? await checkSocketDirectory(admin.listen.socket, report) : undefined
   if (directory !== undefined) return [directory]
   if ('port' in admin.listen && admin.listen.port === 0)

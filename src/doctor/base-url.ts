@@ -31,8 +31,8 @@ export async function checkBaseUrl(
       ),
     ]
   }
-  const { findings, isOurs } = await viewMirror(baseUrl, 'base URL', context, signal)
-  if (!isOurs) return findings
+  const { findings, isMirror } = await viewMirror(baseUrl, 'base URL', context, signal)
+  if (!isMirror) return findings
   const mode = (await findAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } = token && mode !== 'none' ? await signIn({ mirror: baseUrl, mode, token }, context, signal) : {}
@@ -60,7 +60,7 @@ async function checkProviders(probe: ProbeOptions, context: CheckContext): Promi
   const address = cached?.address ?? requestedProvider(context)
   if (address === undefined) {
     const { config, otherUser } = context
-    if (otherUser !== undefined) return [metadataReport.closed(config.dataDir, otherUser)]
+    if (otherUser !== undefined) return [metadataReport.inaccessible(config.dataDir, otherUser)]
     const text = `no provider ${isCached} yet, so no metadata was requested; name one: --provider HOST/NAMESPACE/TYPE`
     return [metadataReport.skipped(text), archiveReport.skipped(`no archive ${isCached} yet`)]
   }

@@ -19,7 +19,8 @@ export async function checkCertificate(context: CheckContext): Promise<readonly 
   const { tls } = context.config.listen
   if (tls === 'off') return [checkPlainHttp(context, report)]
   const { config, otherUser } = context
-  if (otherUser !== undefined) return [report.closed('certFile' in tls ? tls.keyFile : config.stateDir, otherUser)]
+  if (otherUser !== undefined)
+    return [report.inaccessible('certFile' in tls ? tls.keyFile : config.stateDir, otherUser)]
   const findings =
     'certFile' in tls
       ? await checkCertificateFiles(tls, context, report)

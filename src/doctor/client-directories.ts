@@ -25,7 +25,7 @@ async function checkPluginCache({ text, line }: PlacedText, file: ClientFile): P
   const { env } = file.context
   const directory = text.replace(/\$(?:\{(\w+)\}|(\w+))/g, (_, braced = '', plain = '') => env[braced || plain] ?? '')
   if (directory === '') return undefined
-  const where = `${file.place(line)}: the plugin cache ${directory}`
+  const where = `${file.formatLocation(line)}: the plugin cache ${directory}`
   const fault = findPathProblem(directory, '$HOME')
   if (fault !== undefined) return report.warning(`${where} ${fault.text}`, fault.remedy)
   const state = await getDirectoryState(directory, constants.R_OK | constants.W_OK | constants.X_OK)
@@ -48,7 +48,7 @@ async function checkPluginCache({ text, line }: PlacedText, file: ClientFile): P
 }
 
 async function checkFilesystemMirror({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
-  const where = `${file.place(line)}: the filesystem_mirror ${text}`
+  const where = `${file.formatLocation(line)}: the filesystem_mirror ${text}`
   const fault = findPathProblem(text, 'the absolute path')
   if (fault !== undefined) return report.problem(`${where} ${fault.text}`, fault.remedy)
   const state = await getDirectoryState(text, constants.R_OK | constants.X_OK)
@@ -71,7 +71,7 @@ async function checkFilesystemMirror({ text, line }: PlacedText, file: ClientFil
 async function checkDevOverride({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
   if (text.includes('$') || (await getDirectoryState(text, constants.R_OK)) !== 'missing') return undefined
   return report.warning(
-    `${file.place(line)}: the directory ${text} of dev_overrides does not exist`,
+    `${file.formatLocation(line)}: the directory ${text} of dev_overrides does not exist`,
     'Build the provider there.',
   )
 }

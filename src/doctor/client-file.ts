@@ -24,14 +24,14 @@ export async function checkClientFile(
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
   if ('verdict' in cliConfig) return [cliConfig]
-  const { path, settings, place, context } = cliConfig
+  const { path, settings, formatLocation, context } = cliConfig
   const [installation, hosts] = [judgeInstallation(cliConfig), judgeHosts(cliConfig)]
   const mirrors = [...new Map([...installation.mirrors, ...hosts.mirrors].map((url) => [url.href, url])).values()]
   const probes = await Promise.all(mirrors.map((url) => viewMirror(url, `client file: ${url.host}`, context, signal)))
   const rules = [
     ...(await checkPermissions(cliConfig)),
     ...settings.faults.map(({ line, message }) =>
-      report.problem(`${place(line)}: ${message}`, 'Correct it: clients ignore this part.'),
+      report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
     ...(await judgeDirectories(cliConfig)),
     ...installation.findings,
@@ -55,24 +55,24 @@ export async function checkClientFile(
 /** Reads a CLI configuration. Returns a finding if clients cannot use it. */
 export async function readClientFile(path: string, cwd: string, context: CheckContext): Promise<ClientFile | Finding> {
   const file = resolve(cwd, path)
-  const place = (line: number | undefined) => (line === undefined ? path : `${path}:${line}`)
+  const formatLocation = (line: number | undefined) => (line === undefined ? path : `${path}:${line}`)
   const user = await findOtherUser(file)
-  if (user !== undefined) return report.closed(path, user)
+  if (user !== undefined) return report.inaccessible(path, user)
   const ignored = 'Clients report an error, ignore the whole file and contact the registries directly.'
   try {
     const decoded = decodeText(await readFile(file))
     if ('problem' in decoded) return report.problem(`${path} ${decoded.problem}`, ignored)
     if (decoded.hasByteOrderMark) {
-      const text = `${place(1)}: the file begins with a byte order mark (BOM), which clients reject`
+      const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`
       return report.problem(text, `Save it as UTF-8 without BOM. ${ignored}`)
     }
     const client = /tofu/i.test(basename(file)) ? 'tofu' : 'terraform'
     const settings = readClientSettings(decoded.text, client)
-    return { path, absolutePath: file, settings, place, registry: CLIENTS[client].registry, context }
+    return { path, absolutePath: file, settings, formatLocation, registry: CLIENTS[client].registry, context }
   } catch (error) {
     if (error instanceof FileFault) {
       return report.problem(
-        `${place(error.line)}: ${error.message}`,
+        `${formatLocation(error.line)}: ${error.message}`,
         `${ignored} To get a valid one, run: terramirror client-config.`,
       )
     }
@@ -88,7 +88,7 @@ export async function readClientFile(path: string, cwd: string, context: CheckCo
 /** Warns if other users can read a file that contains a token. */
 async function checkPermissions(cliConfig: ClientFile): Promise<Finding[]> {
   const { settings, absolutePath: file } = cliConfig
-  const isInUrl = findRoutes(cliConfig).some(({ token, place }) => token?.source === place)
+  const isInUrl = findRoutes(cliConfig).some(({ token, location }) => token?.source === location)
   const { mode } = await stat(file)
   if ((mode & 0o077) === 0 || !(isInUrl || settings.credentials.some(({ token }) => token))) return []
   return [report.warning(`${file} contains a token, and other users can read it`, `chmod 0600 ${file}`)]

@@ -15,8 +15,8 @@ export function judgeHosts(file: ClientFile): ClientFileFindings {
   }
 }
 
-function checkHostBlock({ label, line, services }: HostBlock, { place }: ClientFile): ClientFileFindings {
-  const where = place(line)
+function checkHostBlock({ label, line, services }: HostBlock, { formatLocation }: ClientFile): ClientFileFindings {
+  const where = formatLocation(line)
   const host = unlessInvalid(() => parseHostname(label))
   if (host === undefined) {
     const remedy = 'Use the host name of a registry, such as registry.terraform.io.'

@@ -15,7 +15,7 @@ export function judgeInstallation(file: ClientFile): ClientFileFindings {
   if (second !== undefined) {
     findings.push(
       report.problem(
-        `${file.place(second.line)}: clients reject a second provider_installation block`,
+        `${file.formatLocation(second.line)}: clients reject a second provider_installation block`,
         'Combine them into one.',
       ),
     )
@@ -34,8 +34,8 @@ export function judgeInstallation(file: ClientFile): ClientFileFindings {
   return { findings, mirrors: results.flatMap((each) => each.mirrors) }
 }
 
-function checkMirrorUrl({ text, line }: PlacedText, { place }: ClientFile): ClientFileFindings {
-  const where = place(line)
+function checkMirrorUrl({ text, line }: PlacedText, { formatLocation }: ClientFile): ClientFileFindings {
+  const where = formatLocation(line)
   const problem = (fault: string, remedy: string) => ({
     findings: [report.problem(`${where}: ${fault}`, remedy)],
     mirrors: [],
@@ -72,25 +72,25 @@ function checkMirrorUrl({ text, line }: PlacedText, { place }: ClientFile): Clie
   return { findings: query, mirrors: [base] }
 }
 
-function checkPatterns(patterns: readonly PlacedText[], { place, registry }: ClientFile): Finding[] {
+function checkPatterns(patterns: readonly PlacedText[], { formatLocation, registry }: ClientFile): Finding[] {
   return patterns.flatMap(({ text, line }) => {
     const pattern = parsePattern(text, registry)
     if (typeof pattern !== 'string') return []
-    const fault = `${place(line)}: clients reject the pattern ${JSON.stringify(text)}: ${pattern}; they ignore the whole installation method`
+    const fault = `${formatLocation(line)}: clients reject the pattern ${JSON.stringify(text)}: ${pattern}; they ignore the whole installation method`
     return [report.problem(fault, 'Use a pattern such as "registry.terraform.io/*/*".')]
   })
 }
 
-function checkDevOverrides({ overrides }: Installation, { place }: ClientFile): Finding[] {
+function checkDevOverrides({ overrides }: Installation, { formatLocation }: ClientFile): Finding[] {
   const [first] = overrides.values()
   if (first === undefined) return []
   const names = [...overrides.keys()].join(', ')
-  const text = `${place(first.line)}: dev_overrides takes ${names} from a directory, without version, hash or mirror`
+  const text = `${formatLocation(first.line)}: dev_overrides takes ${names} from a directory, without version, hash or mirror`
   return [report.warning(text, 'Remove it unless you are developing that provider.')]
 }
 
 /** Clients merge the versions of all sources, and take a package from the first that has it. */
-function checkMethodOrder(methods: readonly InstallationMethod[], { place }: ClientFile): Finding[] {
+function checkMethodOrder(methods: readonly InstallationMethod[], { formatLocation }: ClientFile): Finding[] {
   const network = methods.findIndex(({ kind }) => kind === 'network_mirror')
   if (network < 0) return []
   return methods.flatMap(({ kind, line, include, exclude }, index) => {
@@ -99,7 +99,7 @@ function checkMethodOrder(methods: readonly InstallationMethod[], { place }: Cli
       index < network
         ? "comes first, so its providers take precedence over the mirror's"
         : 'is searched in addition to the mirror'
-    const text = `${place(line)}: filesystem_mirror ${order}; versions of both are mixed`
+    const text = `${formatLocation(line)}: filesystem_mirror ${order}; versions of both are mixed`
     return [
       report.warning(
         text,
@@ -114,22 +114,22 @@ function checkDirectMethod(methods: readonly InstallationMethod[], file: ClientF
   const network = methods.find(({ kind }) => kind === 'network_mirror')
   const direct = methods.find(({ kind }) => kind === 'direct')
   if (network === undefined) return []
-  const { place, registry } = file
+  const { formatLocation, registry } = file
   const rules = new SourceRules(registry)
-  const served = servedOrigins(file).flatMap((host) => rules.samples(host, methods))
+  const served = servedOrigins(file).flatMap((host) => rules.sampleProviders(host, methods))
   if (direct === undefined) {
-    if (served.every((provider) => methods.some((method) => rules.asks(method, provider)))) return []
+    if (served.every((provider) => methods.some((method) => rules.matches(method, provider)))) return []
     const included = network.include.map(({ text }) => text).join(', ')
     const limits = included === '' ? 'excludes some providers' : `is limited to ${included}`
-    const text = `${place(network.line)}: network_mirror ${limits}, and without direct clients find no other provider`
+    const text = `${formatLocation(network.line)}: network_mirror ${limits}, and without direct clients find no other provider`
     return [report.warning(text, 'Add a direct block that excludes the same, or remove the limit.')]
   }
-  const twice = served.filter((provider) => rules.asks(network, provider) && rules.asks(direct, provider))
+  const twice = served.filter((provider) => rules.matches(network, provider) && rules.matches(direct, provider))
   if (twice.length === 0) return []
   const hosts = [...new Set(twice.map(({ hostname }) => hostname))].join(', ')
   const missing = withoutCovered(twice).map(formatPattern)
   const list = [...direct.exclude.map(({ text }) => text), ...missing].map((pattern) => `"${pattern}"`).join(', ')
-  const text = `${place(direct.line)}: direct does not exclude ${hosts}, which the mirror serves: clients contact the origin too, and fail if they cannot reach it`
+  const text = `${formatLocation(direct.line)}: direct does not exclude ${hosts}, which the mirror serves: clients contact the origin too, and fail if they cannot reach it`
   return [report.warning(text, `Write direct { exclude = [${list}] }.`)]
 }
 

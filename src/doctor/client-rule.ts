@@ -9,7 +9,7 @@ export interface ClientFile {
   readonly absolutePath: string
   readonly settings: ClientSettings
   /** `FILE:LINE`. */
-  readonly place: (line: number | undefined) => string
+  readonly formatLocation: (line: number | undefined) => string
   /** The default registry, for provider addresses without a host. */
   readonly registry: string
   readonly context: CheckContext

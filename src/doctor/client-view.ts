@@ -18,7 +18,7 @@ import { createLogin, type MirrorResponse, requestMirror } from './mirror-reques
 export interface View {
   readonly findings: readonly Finding[]
   /** A Terramirror responds there, so further checks can use it. */
-  readonly isOurs: boolean
+  readonly isMirror: boolean
 }
 
 /** Checks that a mirror responds at a base URL, and that clients on this machine would trust its certificate. */
@@ -29,20 +29,20 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
     const text = `${baseUrl.href} is plain http, which clients reject for a network mirror`
     return {
       findings: [report.problem(text, 'Use the https address of the TLS proxy, or set listen.tls to auto.')],
-      isOurs: false,
+      isMirror: false,
     }
   }
   let response: MirrorResponse
   try {
     response = await requestHealth(url, context, signal)
   } catch (error) {
-    return { findings: [describeConnectionFailure(error, baseUrl, report)], isOurs: false }
+    return { findings: [describeConnectionFailure(error, baseUrl, report)], isMirror: false }
   }
   const trust = await checkTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
   const fault = describeResponse(response, baseUrl, report)
   if (fault !== undefined && !(await isBehindGateway(response, baseUrl, signal)))
-    return { findings: [...trust, fault], isOurs: false }
-  return { findings: [...trust, report.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
+    return { findings: [...trust, fault], isMirror: false }
+  return { findings: [...trust, report.ok(`the mirror responds at ${baseUrl.href}`)], isMirror: true }
 }
 
 /** The mirror responds without credentials, but a reverse proxy may require the credentials in the URL. */

@@ -35,7 +35,7 @@ export async function checkDirectories({ config: { dataDir, stateDir }, otherUse
 
 async function checkDirectory({ name, key, path }: Directory): Promise<Finding> {
   const report = findingsAbout(name)
-  const { found, isThere } = await nearestDirectory(path)
+  const { found, exists } = await nearestDirectory(path)
   const stats = await stat(found)
   const user = process.geteuid?.()
   const remedy = `Change its owner to the user of the mirror, or choose another ${key}.`
@@ -51,7 +51,7 @@ async function checkDirectory({ name, key, path }: Directory): Promise<Finding> 
     const mode = `mode 0${(stats.mode & 0o7777).toString(8)}, owner ${stats.uid}:${stats.gid}`
     return report.problem(`${found} cannot be written as uid ${user} (${mode}): ${errno}`, remedy)
   }
-  if (!isThere) return report.ok(`${path} does not exist yet; the mirror creates it at its first start`)
+  if (!exists) return report.ok(`${path} does not exist yet; the mirror creates it at its first start`)
   if (user === 0 && stats.uid !== 0) {
     return report.ok(
       `${path} can be written; it belongs to uid ${stats.uid}, so the mirror must run as that user (this is root)`,
@@ -60,12 +60,12 @@ async function checkDirectory({ name, key, path }: Directory): Promise<Finding> 
   return report.ok(`${path} can be written as uid ${user}`)
 }
 
-async function nearestDirectory(path: string): Promise<{ found: string; isThere: boolean }> {
+async function nearestDirectory(path: string): Promise<{ found: string; exists: boolean }> {
   for (let found = path; ; found = dirname(found)) {
     const errno = await stat(found).then(() => undefined, errnoOf)
-    if (errno === undefined || found === dirname(found)) return { found, isThere: found === path }
+    if (errno === undefined || found === dirname(found)) return { found, exists: found === path }
     // The directory that this user may not enter is the one to report.
-    if (errno === 'EACCES') return { found: dirname(found), isThere: false }
+    if (errno === 'EACCES') return { found: dirname(found), exists: false }
   }
 }
 

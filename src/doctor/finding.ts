@@ -16,7 +16,7 @@ export interface FindingsAbout {
   ok(text: string): Finding
   skipped(text: string): Finding
   /** The check is skipped because the current user cannot access `path`, but `user` can. */
-  closed(path: string, user: string): Finding
+  inaccessible(path: string, user: string): Finding
   warning(text: string, remedy: string): Finding
   problem(text: string, remedy: string): Finding
 }
@@ -25,7 +25,7 @@ export function findingsAbout(check: string): FindingsAbout {
   return {
     ok: (text) => ({ check, verdict: 'ok', text }),
     skipped: (text) => ({ check, verdict: 'skipped', text }),
-    closed: (path, user) => ({ check, verdict: 'skipped', text: `cannot access ${path}; run as ${user}` }),
+    inaccessible: (path, user) => ({ check, verdict: 'skipped', text: `cannot access ${path}; run as ${user}` }),
     warning: (text, remedy) => ({ check, verdict: 'warning', text, remedy }),
     problem: (text, remedy) => ({ check, verdict: 'problem', text, remedy }),
   }

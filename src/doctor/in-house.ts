@@ -35,7 +35,7 @@ export async function checkInHouseOrigin(
   try {
     const directory = await openOriginDirectory(hostname, parts)
     findings.push(...checkOriginKeys(directory, report))
-    for (const item of await directory.survey(signal)) {
+    for (const item of await directory.scan(signal)) {
       for (const check of await listReleaseChecks(directory, item, signal)) {
         signal.throwIfAborted()
         for (const problem of await check()) addProblem(problem)

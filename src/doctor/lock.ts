@@ -34,7 +34,7 @@ export async function findLockState(dataDir: string): Promise<LockState> {
 /** Reports whether a mirror holds the data directory's lock, or could acquire it. */
 export function judgeLock(state: LockState, { config: { dataDir }, otherUser }: CheckContext): Finding {
   const report = findingsAbout('lock')
-  if (state.kind === 'free' && otherUser !== undefined) return report.closed(join(dataDir, 'lock'), otherUser)
+  if (state.kind === 'free' && otherUser !== undefined) return report.inaccessible(join(dataDir, 'lock'), otherUser)
   if (state.kind === 'free') return report.ok('not locked: the mirror is not running')
   if (state.kind === 'running') return report.ok(`the mirror is running: ${state.holder}`)
   if (state.kind === 'stale') {

@@ -94,7 +94,7 @@ async function readCaFiles(
       texts.push(text)
       continue
     }
-    if (text === 'EACCES' && otherUser !== undefined) return report.closed(file, otherUser)
+    if (text === 'EACCES' && otherUser !== undefined) return report.inaccessible(file, otherUser)
     const isCode = text !== undefined && /^E[A-Z]+$/.test(text)
     const fault = isCode ? `cannot be read (${text})` : 'contains no certificate'
     return report.problem(

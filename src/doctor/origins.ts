@@ -104,7 +104,7 @@ async function checkOrigin(
   const provider = await chooseProvider(origin.hostname, context)
   await using upstreams = await openUpstreams(context)
   try {
-    const probe = { origin, upstream: upstreams.for(origin.hostname), provider, now: context.now() }
+    const probe = { origin, upstream: upstreams.providersFor(origin.hostname), provider, now: context.now() }
     // Must be awaited here, because the upstreams are disposed on return.
     return await judgeRegistry(probe, signal)
   } catch (error) {
@@ -126,7 +126,7 @@ async function checkNetworkMirror(
   await using upstreams = await openUpstreams(context)
   try {
     const address = parseProviderAddressText(`${hostname}/${provider}`)
-    const { versions } = await upstreams.for(hostname).versions(address, { signal, hops: [] })
+    const { versions } = await upstreams.providersFor(hostname).versions(address, { signal, hops: [] })
     return [report.ok(`its network mirror lists ${versions.length} versions of ${provider}; its hashes are unsigned`)]
   } catch (error) {
     if (!isMirrorError(error)) throw error
@@ -144,11 +144,15 @@ export function openUpstreams({ config, log, now }: CheckContext): Promise<Origi
     workspaces: { create: () => Promise.reject(new Error('no module is fetched')) },
     observer: {
       sending: () => undefined,
-      answered: () => undefined,
+      responded: () => undefined,
       received: () => undefined,
       retried: () => undefined,
     },
-    states: new OriginStates({ origins: config.origins, keyOf: (host) => findOriginKey(keys, host), now: clock }),
+    states: new OriginStates({
+      origins: config.origins,
+      findOriginKey: (host) => findOriginKey(keys, host),
+      now: clock,
+    }),
     instanceId: 'doctor',
     userAgent: config.upstream.userAgent ?? 'Terramirror doctor',
     now: clock,

@@ -79,8 +79,8 @@ async function checkRelease(
       address,
       spelling: listed.spelling,
       platforms: [platform],
-      extend: false,
-      patience: timeout,
+      includeUnlistedPlatforms: false,
+      softDeadline: timeout,
     }
     const unverified = await upstream.release(query, { signal: AbortSignal.any([signal, timeout]), hops: [] })
     const rules = { ...settings.verification, everSigned: false }

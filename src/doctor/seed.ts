@@ -49,7 +49,7 @@ async function checkSeedFiles(context: CheckContext, signal: AbortSignal): Promi
   const { config, isRunning, otherUser } = context
   const { seed, dataDir } = config
   if (seed === undefined) return []
-  if (otherUser !== undefined) return [report.closed(dataDir, otherUser)]
+  if (otherUser !== undefined) return [report.inaccessible(dataDir, otherUser)]
   const record = SeedRecord.parse(
     parseJson(await readFile(join(dataDir, 'records', recordFile(SEED_KEY))).catch(() => '')),
   )

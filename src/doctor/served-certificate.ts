@@ -12,7 +12,7 @@ export async function checkServedCertificate(context: CheckContext, signal: Abor
   const { listen, stateDir } = context.config
   const { tls, host, port } = listen
   if (tls === 'off') return [report.skipped('listen.tls is off')]
-  if (context.otherUser !== undefined) return [report.closed(stateDir, context.otherUser)]
+  if (context.otherUser !== undefined) return [report.inaccessible(stateDir, context.otherUser)]
   if (!context.isRunning || port === 0) return [report.skipped('the mirror is not running, or its port is not known')]
   const file = 'certFile' in tls ? tls.certFile : join(stateDir, 'tls', 'server.pem')
   const [own] = await readCertificates(file)

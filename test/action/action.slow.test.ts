@@ -57,7 +57,7 @@ async function runAction(inputs: Record<string, string>, variables: NodeJS.Proce
 }
 
 test('the action makes the command, the mirror URL and the CA available to later steps', async () => {
-  const sha256 = hash('sha256', (await mirror.ask('/install/terramirror.tgz')).body)
+  const sha256 = hash('sha256', (await mirror.request('/install/terramirror.tgz')).body)
   const run = await runAction({ url: mirror.url.slice(0, -1), 'ca-file': 'ca.pem', sha256 })
   expect(run).toMatchObject({
     code: 0,

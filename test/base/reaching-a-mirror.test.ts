@@ -63,7 +63,7 @@ interface Setup {
 describe.each(FAMILIES)('the mirror connection of $name', ({ name, listener, run, success }) => {
   async function connect({ ca = String, token = TOKEN, env = (proxy) => ({ HTTPS_PROXY: `http://${proxy}` }) }: Setup) {
     await using proxy = await startProxy(Number(new URL(mirror[listener]).port))
-    const files = { ca: join(mirror.folder, 'given-ca'), token: join(mirror.folder, 'given-token') }
+    const files = { ca: join(mirror.directory, 'given-ca'), token: join(mirror.directory, 'given-token') }
     await writeFile(files.ca, ca(mirror.caPem))
     await writeFile(files.token, token)
     const none = { HTTPS_PROXY: '', https_proxy: '', NO_PROXY: '', no_proxy: '' }
@@ -96,7 +96,7 @@ describe.each(FAMILIES)('the mirror connection of $name', ({ name, listener, run
   test('bypasses the proxy for a domain in no_proxy', async () => {
     const { output, proxy } = await connect({ env: (address) => ({ HTTPS_PROXY: address, no_proxy: '.invalid' }) })
     expect(output).toMatch(/ENOTFOUND|EAI_AGAIN/)
-    expect(proxy.asked).toEqual([])
+    expect(proxy.requests).toEqual([])
   })
 
   test('reports that a token file is saved as UTF-16', async () => {

@@ -41,7 +41,7 @@ export async function measureArchives(stage: Stage): Promise<Section> {
       const { bytes, seconds } = await download(url, {
         ...stage,
         clients,
-        turns: DOWNLOADS_PER_CLIENT[clients],
+        repetitions: DOWNLOADS_PER_CLIENT[clients],
         cpu: CLIENT_CPU,
       })
       if (name === 'mirror') cpu.push((1e9 * (service.cpuSeconds() - before)) / bytes)

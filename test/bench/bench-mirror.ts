@@ -61,27 +61,27 @@ function startCommand(main = 'dist/terramirror.js'): [string, ...string[]] {
  * @throws Error with its log if it does not start
  */
 export async function startBenchMirror(parts: {
-  folder: string
+  directory: string
   certificate: CertificateFiles
   origin: OriginPorts
   settings: MirrorSettings
 }): Promise<BenchMirror> {
-  const { folder, certificate, origin, settings } = parts
+  const { directory, certificate, origin, settings } = parts
   const { certFile, keyFile, caFile } = certificate
-  await mkdir(folder, { recursive: true })
-  const dataDir = settings.dataDir ?? join(folder, 'data')
-  const configFile = join(folder, 'config.yaml')
+  await mkdir(directory, { recursive: true })
+  const dataDir = settings.dataDir ?? join(directory, 'data')
+  const configFile = join(directory, 'config.yaml')
   const config = {
     listen: { port: 0, tls: settings.tls ? { certFile, keyFile } : 'off' },
     dataDir,
-    stateDir: join(folder, 'state'),
+    stateDir: join(directory, 'state'),
     origins: { [HOST]: { address: `127.0.0.1:${settings.slow ? origin.slow : origin.fast}`, caFile } },
     ...(settings.delivery === undefined ? {} : { archives: { delivery: settings.delivery } }),
     log: { level: settings.accessLog ? 'info' : 'warn', format: 'json' },
     ...settings.config,
   }
   await writeFile(configFile, stringify(config))
-  const logFile = join(folder, 'log')
+  const logFile = join(directory, 'log')
   const startedAt = performance.now()
   const service = new Service({
     command: [...startCommand(settings.main), '--config', configFile],
@@ -91,7 +91,7 @@ export async function startBenchMirror(parts: {
     ...(settings.cpu === undefined ? {} : { cpu: settings.cpu }),
   })
   try {
-    const [, url = '', port = ''] = await service.line(/^at (https?:\/\/\S+:(\d+)\/)providers\/$/m)
+    const [, url = '', port = ''] = await service.waitForLine(/^at (https?:\/\/\S+:(\d+)\/)providers\/$/m)
     const readyMs = performance.now() - startedAt
     return {
       ...{ service, url, port: Number(port), dataDir, readyMs },
@@ -119,7 +119,7 @@ export const LOOP_DELAY_ENV = { NODE_OPTIONS: `--import=${new URL('./loop-delay.
 
 /** The longest block since the last call, in ms. */
 export async function loopDelay({ service }: BenchMirror): Promise<number> {
-  const reported = service.line(/^loop delay ([\d.]+) ms$/m)
+  const reported = service.waitForLine(/^loop delay ([\d.]+) ms$/m)
   service.child.kill('SIGUSR2')
   const [, ms] = await reported
   return Number(ms)

@@ -26,7 +26,7 @@ export async function measureBeside(stage: Stage): Promise<Section> {
   const duringDownloads: number[] = []
   for (let round = 0; round < stage.rounds; round++) {
     alone.push((await loadDocument(metadataUrl, { seconds: 1, connections: CONNECTIONS })).p99Ms)
-    const options = { ...stage, clients: DOWNLOADS, turns: 100 }
+    const options = { ...stage, clients: DOWNLOADS, repetitions: 100 }
     const command = ['-n', '19', pathOf('taskset'), '-c', CLIENT_CPU, pathOf('curl')]
     const downloads = spawn('nice', [...command, ...curlArguments(mirror.at(ARCHIVE), options)], { stdio: 'ignore' })
     const ended = once(downloads, 'exit')

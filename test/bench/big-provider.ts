@@ -29,7 +29,7 @@ export function publishBig(stage: Stage, big = BIG): Promise<string> {
 }
 
 async function makeBig(stage: Stage, { provider, version, program, blocks }: typeof BIG): Promise<string> {
-  const path = join(stage.folder, `big-${blocks}.zip`)
+  const path = join(stage.directory, `big-${blocks}.zip`)
   const zip = new ZipFile()
   const options = { mode: 0o100755, compressionLevel: 1, size: blocks * BLOCK_BYTES }
   zip.addReadStream(Readable.from(programBytes(blocks)), program, options)

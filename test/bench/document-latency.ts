@@ -13,11 +13,11 @@ const PROBE = fileURLToPath(new URL('./paced-probe.ts', import.meta.url))
 export async function latencyDuring(stage: Stage, url: string, work: () => Promise<unknown>): Promise<number> {
   await using probe = new Service({
     command: [process.execPath, PROBE, url, stage.caFile, String(PACE)],
-    logFile: join(stage.folder, 'probe.log'),
+    logFile: join(stage.directory, 'probe.log'),
   })
-  await probe.line(/^ready$/m)
+  await probe.waitForLine(/^ready$/m)
   await work()
   probe.child.kill('SIGINT')
-  const [, ms] = await probe.line(/^p99 (.+)\n/m)
+  const [, ms] = await probe.waitForLine(/^p99 (.+)\n/m)
   return Number(ms)
 }

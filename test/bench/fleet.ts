@@ -34,7 +34,7 @@ for (let round = 0; round < ROUNDS; round++) {
     return performance.now()
   }
   const fetching = firstByteAt(holder)
-  while (slow.struck === 0) await sleep(10)
+  while (slow.hitCount === 0) await sleep(10)
   const startedAt = performance.now()
   const following = firstByteAt(follower)
   const fetchMs = (await fetching) - startedAt

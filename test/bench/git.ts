@@ -41,11 +41,11 @@ type Round = Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'large' | 'disti
 /** Metadata latency while a git repository is fetched and cloned. */
 export async function measureGit(stage: Stage): Promise<Section> {
   await using origin = await startOrigin({ hosts: [GIT_HOST] })
-  await using repository = await GitRepository.make()
+  await using repository = await GitRepository.create()
   await repository.commit({ 'main.tf': randomBytes(1_000_000).toString('base64') }, { tag: 'v1.0.0' })
-  await using large = await GitRepository.make()
+  await using large = await GitRepository.create()
   await large.commit({ 'main.tf': randomBytes(LARGE_MB * 1_000_000).toString('base64') }, { tag: 'v1.0.0' })
-  const caFile = join(stage.folder, 'git-ca.pem')
+  const caFile = join(stage.directory, 'git-ca.pem')
   await writeFile(caFile, origin.caPem)
   await stage.publishOnce({ provider: 'bench/git', version: '1.0.0' })
   const config = {
@@ -55,7 +55,7 @@ export async function measureGit(stage: Stage): Promise<Section> {
   await using mirror = await stage.startMirror({ tls: true, config })
   const metadataUrl = mirror.at('bench/git/1.0.0.json')
   await download(metadataUrl, stage)
-  const clones = join(stage.folder, 'clones')
+  const clones = join(stage.directory, 'clones')
   let count = 0
   const clone = ({ priority = IDLE, of = repository, isDirect = false, isDistinct = false }: Clones): Promise<void> => {
     const name = `bench/${count++}-${isDistinct ? '{}' : 'all'}`

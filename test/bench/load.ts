@@ -42,7 +42,7 @@ export interface DownloadOptions {
   /** Concurrent clients. Default: 1. */
   readonly clients?: number
   /** Sequential downloads of each client, over the same connection. Default: 1. */
-  readonly turns?: number
+  readonly repetitions?: number
   readonly caFile: string
   readonly cpu?: string
   /** `NAME:PORT:ADDRESS`, as curl takes it. */
@@ -51,7 +51,7 @@ export interface DownloadOptions {
 
 /** Downloads a URL, throwing the bytes away. @throws Error if any of the downloads fails */
 export async function download(url: string, options: DownloadOptions): Promise<Downloads> {
-  const { clients = 1, turns = 1 } = options
+  const { clients = 1, repetitions = 1 } = options
   const startedAt = performance.now()
   const output = await run('curl', curlArguments(url, options), options.cpu)
   const seconds = (performance.now() - startedAt) / 1_000
@@ -59,14 +59,17 @@ export async function download(url: string, options: DownloadOptions): Promise<D
     .trim()
     .split('\n')
     .map((line) => line.split(' ').map(Number))
-  const failed = responses.length !== clients * turns || responses.some(([status]) => status !== 200)
+  const failed = responses.length !== clients * repetitions || responses.some(([status]) => status !== 200)
   if (failed) throw new Error(`${url}: ${output}`)
   return { seconds, bytes: responses.reduce((total, [, size = 0]) => total + size, 0) }
 }
 
 /** The arguments for `repetitions` downloads by each of `clients`. */
-export function curlArguments(url: string, { clients = 1, turns = 1, caFile, resolve }: DownloadOptions): string[] {
-  const targets = Array.from({ length: clients * turns }, () => ['-o', '/dev/null', url]).flat()
+export function curlArguments(
+  url: string,
+  { clients = 1, repetitions = 1, caFile, resolve }: DownloadOptions,
+): string[] {
+  const targets = Array.from({ length: clients * repetitions }, () => ['-o', '/dev/null', url]).flat()
   const parallel = clients === 1 ? [] : ['-Z', '--parallel-immediate', '--parallel-max', String(clients)]
   const names = resolve === undefined ? [] : ['--resolve', resolve]
   const format = '%{http_code} %{size_download}\\n'

@@ -7,7 +7,7 @@ import { pathOf } from './tools.ts'
 
 export interface NginxOptions {
   /** For nginx's files. Created if it does not exist. */
-  readonly folder: string
+  readonly directory: string
   readonly cpu?: string
   readonly certificate: { readonly certFile: string; readonly keyFile: string; readonly caFile: string }
   /** The content of the `http` block, such as `server` blocks. */
@@ -18,12 +18,12 @@ export interface NginxOptions {
 
 /** Starts nginx with one worker. Disposing of it ends it. @throws Error with its log if it does not listen */
 export async function startNginx(options: NginxOptions): Promise<Service> {
-  const { folder, cpu, port } = options
-  await mkdir(folder, { recursive: true })
-  const configFile = join(folder, 'nginx.conf')
-  const logFile = join(folder, 'error.log')
+  const { directory, cpu, port } = options
+  await mkdir(directory, { recursive: true })
+  const configFile = join(directory, 'nginx.conf')
+  const logFile = join(directory, 'error.log')
   await writeFile(configFile, configuration(options))
-  const command = [pathOf('nginx'), '-p', folder, '-c', configFile, '-e', logFile] as const
+  const command = [pathOf('nginx'), '-p', directory, '-c', configFile, '-e', logFile] as const
   const nginx = new Service({ command: [...command], logFile, ...(cpu === undefined ? {} : { cpu }) })
   for (let tries = 0; tries < 200; tries++) {
     if (await listens(port)) return nginx
@@ -33,15 +33,15 @@ export async function startNginx(options: NginxOptions): Promise<Service> {
   throw new Error(`nginx does not listen:\n${await readFile(logFile, 'utf8')}`)
 }
 
-function configuration({ folder, certificate, http }: NginxOptions): string {
+function configuration({ directory, certificate, http }: NginxOptions): string {
   const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
-    (kind) => `${kind}_temp_path ${folder}/${kind};`,
+    (kind) => `${kind}_temp_path ${directory}/${kind};`,
   )
   return `
 daemon off;
 worker_processes 1;
 worker_rlimit_nofile 65536;
-pid ${folder}/nginx.pid;
+pid ${directory}/nginx.pid;
 ${process.getuid?.() === 0 ? 'user root;' : ''}
 events { worker_connections 4096; }
 http {

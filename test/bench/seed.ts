@@ -15,7 +15,7 @@ signed providers, each of the size of hashicorp/aws. The peer runs \`cp\`, \`syn
 /** How long a sidecar takes to import its seed. */
 export async function measureSeed(stage: Stage): Promise<Section> {
   const seed = await createSeed(stage)
-  const target = join(stage.folder, 'seeded')
+  const target = join(stage.directory, 'seeded')
   const start = async () => {
     await using mirror = await stage.startMirror({ tls: true, dataDir: target, config: { seed } })
     return { seconds: mirror.readyMs / 1_000, cpu: mirror.service.cpuSeconds(), peak: mirror.service.peakMB() }
@@ -58,13 +58,13 @@ async function createSeed(stage: Stage): Promise<string> {
   await using online = await stage.startMirror({ tls: false, config: { admin } })
   for (let count = 0; count * zip.length < SEED_BYTES; count++) {
     const provider = `seed/big${count}`
-    const path = join(stage.folder, `seed-${count}.zip`)
+    const path = join(stage.directory, `seed-${count}.zip`)
     // A zip comment of one byte makes each archive a different blob.
     await writeFile(path, [zip.subarray(0, -2), Buffer.from([1, 0, count])])
     await stage.publishOnce({ provider, version: '1.0.0', platforms: ['linux_amd64'], archive: () => ({ path }) })
     await download(online.at(`${provider}/1.0.0/linux_amd64/archive.zip`), stage)
   }
-  const seed = join(stage.folder, 'seed.tar')
+  const seed = join(stage.directory, 'seed.tar')
   const url = `http://127.0.0.1:${admin.listen.port}/admin/api/v1/export`
   await run('curl', ['-fsS', '--oauth2-bearer', admin.token, '-o', seed, url])
   await run('sync', ['--file-system', seed])

@@ -33,7 +33,7 @@ export class Service implements AsyncDisposable {
   }
 
   /** Waits for a line on stdout. @throws Error if the process ends, or after 2 minutes */
-  async line(pattern: RegExp): Promise<RegExpExecArray> {
+  async waitForLine(pattern: RegExp): Promise<RegExpExecArray> {
     const late = AbortSignal.timeout(120_000)
     const ended = this.#exited.then(() => Promise.reject(new Error(`${this.child.spawnfile} ended at once`)))
     const found = new Promise<RegExpExecArray>((resolve) => {

@@ -31,7 +31,7 @@ export interface Peer extends AsyncDisposable {
 
 /** The origin, files and certificates that all parts of the benchmark share. */
 export interface Stage {
-  readonly folder: string
+  readonly directory: string
   readonly rounds: number
   readonly files: OriginFiles
   readonly origin: OriginPorts
@@ -65,7 +65,7 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   const originLog = join(directory, 'origin.log')
   opened.use(
     await startNginx({
-      folder: join(directory, 'origin'),
+      directory: join(directory, 'origin'),
       certificate,
       port: fast,
       http: originServers(origin, { root: files.root, peerRoot, log: originLog }),
@@ -77,15 +77,16 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   const originRequests = async () => (await readFile(originLog, 'utf8')).split('\n').slice(0, -1)
   const resources = opened.move()
   return {
-    folder: directory,
+    directory,
     rounds,
     files,
     origin,
     caFile: certificate.caFile,
     certificate,
     startMirror: (settings) =>
-      startBenchMirror({ folder: join(directory, `mirror-${count++}`), certificate, origin, settings }),
-    startPeer: (cpu) => startPeer({ folder: join(directory, `peer-${count++}`), peerRoot, certificate, origin, cpu }),
+      startBenchMirror({ directory: join(directory, `mirror-${count++}`), certificate, origin, settings }),
+    startPeer: (cpu) =>
+      startPeer({ directory: join(directory, `peer-${count++}`), peerRoot, certificate, origin, cpu }),
     async publishOnce(publication, more) {
       if (published.has(publication.provider)) return
       published.add(publication.provider)
@@ -136,13 +137,13 @@ function originServers(
 }
 
 async function startPeer(options: {
-  folder: string
+  directory: string
   peerRoot: string
   certificate: CertificateFiles
   origin: OriginPorts
   cpu: string | undefined
 }): Promise<Peer> {
-  const { folder, peerRoot, certificate, origin, cpu } = options
+  const { directory, peerRoot, certificate, origin, cpu } = options
   const [files = 0, filesLogged = 0, filesTls = 0, cached = 0, cachedOrigin = 0, cachedSlowOrigin = 0, plain = 0] =
     await freePorts(7)
   const ports = {
@@ -171,15 +172,15 @@ async function startPeer(options: {
     }`
   const fast = `https://127.0.0.1:${origin.fast}`
   const http = `
-  proxy_cache_path ${folder}/cache levels=1:2 keys_zone=peer:10m max_size=50g inactive=1h use_temp_path=off;
+  proxy_cache_path ${directory}/cache levels=1:2 keys_zone=peer:10m max_size=50g inactive=1h use_temp_path=off;
   server { listen 127.0.0.1:${files}; root ${peerRoot}; }
-  server { listen 127.0.0.1:${filesLogged}; root ${peerRoot}; access_log ${folder}/access.log combined; }
+  server { listen 127.0.0.1:${filesLogged}; root ${peerRoot}; access_log ${directory}/access.log combined; }
   server { listen 127.0.0.1:${filesTls} ssl; root ${peerRoot}; }
   server { listen 127.0.0.1:${cached}; ${cache(`http://127.0.0.1:${origin.documents}`)} }
   server { listen 127.0.0.1:${cachedOrigin} ssl; ${cache(fast)} }
   server { listen 127.0.0.1:${cachedSlowOrigin} ssl; ${cache(`https://127.0.0.1:${origin.slow}`)} }
   server { listen 127.0.0.1:${plain}; ${cache(fast)} }`
   const port = files
-  const service = await startNginx({ folder, certificate, http, port, ...(cpu === undefined ? {} : { cpu }) })
+  const service = await startNginx({ directory, certificate, http, port, ...(cpu === undefined ? {} : { cpu }) })
   return { service, ports, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() }
 }

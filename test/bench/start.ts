@@ -19,7 +19,7 @@ export async function measureStart(stage: Stage): Promise<Section> {
   const unbundled = compileUnbundled(stage)
   const rows: Row[] = []
   for (const packages of SIZES) {
-    const dataDir = join(stage.folder, `data-${packages}`)
+    const dataDir = join(stage.directory, `data-${packages}`)
     if (packages > 0) await fillDataFolder(dataDir, packages)
     const start = (main?: string) => startOnce(stage, dataDir, main)
     const what = `${packages.toLocaleString('en')} packages`
@@ -56,8 +56,8 @@ async function startOnce(stage: Stage, dataDir: string, main?: string): Promise<
 }
 
 /** Compiles the sources with `tsc`, into a directory from which they can resolve their dependencies. */
-function compileUnbundled({ folder }: Stage): string {
-  const target = join(folder, 'unbundled')
+function compileUnbundled({ directory }: Stage): string {
+  const target = join(directory, 'unbundled')
   mkdirSync(target)
   symlinkSync(join(ROOT, 'node_modules'), join(target, 'node_modules'))
   copyFileSync(join(ROOT, 'package.json'), join(target, 'package.json'))

@@ -31,7 +31,7 @@ HTTP, and always from records that it has not read before.`
 
 /** How the mirror copes with many packages. */
 export async function measureStock(stage: Stage): Promise<Section> {
-  const dataDir = join(stage.folder, 'data-stock')
+  const dataDir = join(stage.directory, 'data-stock')
   await fillDataFolder(dataDir, PACKAGES)
   const rebuilt = await startOnce(stage, dataDir, async () => waitForSnapshot(dataDir))
   const complete: number[] = []
@@ -75,7 +75,7 @@ async function measurePages(dataDir: string): Promise<Row[]> {
   await using dataDirectory = await openDataDirectory({ dataDir, log })
   await using hasher = new PackageHasher()
   const inventory = new Inventory({ log, journal: await dataDirectory.openJournal('inventory') })
-  const cachedProviders = new CachedProviders(dataDirectory.records, inventory, log)
+  const providerStore = new CachedProviders(dataDirectory.records, inventory, log)
   const modules = new CachedModules({
     ...dataDirectory,
     inventory,
@@ -84,10 +84,10 @@ async function measurePages(dataDir: string): Promise<Row[]> {
   })
   const hashes = new PackageHashes({ records: dataDirectory.records, blobs: dataDirectory.blobs, hasher, log })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
-  const kinds = describingKinds({ cachedProviders, modules, hashes, read: async () => null })
+  const kinds = describingKinds({ providerStore, modules, hashes, read: async () => null })
   const listing = new Stock({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
-  const started = inventory.start([new PackageItems(cachedProviders), new ModuleItems(modules)], stop.signal)
+  const started = inventory.start([new PackageItems(providerStore), new ModuleItems(modules)], stop.signal)
   await inventory.whenComplete()
   // Stop background work, so that only the listing is measured.
   stop.abort()

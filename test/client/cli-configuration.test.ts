@@ -11,7 +11,7 @@ import { parseHcl1 } from '../../src/terraform/hcl/hcl1-syntax.ts'
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
   const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'] }
   // The result of an earlier discovery, because no test server can stand in for this host.
-  const session = { settings, recall: async () => '{"tfe.v2": "/api/v2/"}', remember: async () => undefined }
+  const session = { settings, loadResult: async () => '{"tfe.v2": "/api/v2/"}', storeResult: async () => undefined }
   const redirection = { client: 'terraform', session, env: {}, warn: vi.fn() } as const
   expect(formatHcl1(await redirectCliConfiguration([], redirection))).toContain('"tfe.v2" = "/api/v2/"')
 })
@@ -23,7 +23,7 @@ test.each([
   const user = parseHcl1(text).root.items
   const redirect = async (isImplied: boolean) => {
     const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'], isImplied }
-    const session = { settings, recall: vi.fn(), remember: vi.fn() }
+    const session = { settings, loadResult: vi.fn(), storeResult: vi.fn() }
     return formatHcl1(await redirectCliConfiguration(user, { client: 'terraform', session, env: {}, warn: vi.fn() }))
   }
   expect(await redirect(true)).toContain(formatHcl1(user))

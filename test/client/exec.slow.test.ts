@@ -75,7 +75,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
   async function signedIn(client = first): Promise<Laptop> {
     const laptop = await Laptop.create(client)
-    await laptop.use(mirror, TOKEN)
+    await laptop.useMirror(mirror, TOKEN)
     return laptop
   }
 
@@ -244,7 +244,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
   test("the client profile lists only the origins and repositories that the caller's policy allows", async () => {
     const profile = async (token: string) =>
-      (await mirror.ask('/v1/client', { headers: { authorization: `Bearer ${token}` } })).json()
+      (await mirror.request('/v1/client', { headers: { authorization: `Bearer ${token}` } })).json()
     expect(await profile(TOKEN)).toEqual({
       caller: expect.any(String),
       origins: stage.origin.hosts,
@@ -255,7 +255,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       origins: [HOST],
       git: { [HOST]: { include: ['git/acme/plain'], aliases: [] } },
     })
-    expect((await mirror.ask('/v1/client')).status).toBe(401)
+    expect((await mirror.request('/v1/client')).status).toBe(401)
   })
 
   test('trusts a private CA only if it is given by file or fingerprint', async () => {
@@ -323,7 +323,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       summary: expect.stringMatching(/^cannot get an OIDC token from GitHub Actions: .* HTTP 403$/),
     })
     await using open = await startMirror({ origin: stage.origin })
-    await laptop.use(open)
+    await laptop.useMirror(open)
     expect(await laptop.exec(['true'], { env, flags: ['--quiet'] })).toMatchObject({
       code: 0,
       stderr: expect.stringMatching(/^.* HTTP 403\. Continuing without credentials.*\n$/),

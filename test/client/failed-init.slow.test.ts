@@ -50,7 +50,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       identities: [
         identityEntry(stage.origin, {
           policy: undefined,
-          keys: `${stage.folder.path}/keys.json`,
+          keys: `${stage.directory.path}/keys.json`,
           address: undefined,
           caFile: undefined,
         }),
@@ -71,7 +71,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   /** A CI job of the repository `acme/shop`, unless the claims say otherwise. */
   async function openJob(mirror: TestMirror, claims: object = {}, client = first): Promise<Laptop> {
     const laptop = await Laptop.create(client)
-    await laptop.use(mirror, key.jwt(claims))
+    await laptop.useMirror(mirror, key.jwt(claims))
     return laptop
   }
 
@@ -82,7 +82,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   beforeAll(async () => {
     stage = opened.use(await GitStage.open())
     key = new IssuerKey()
-    await writeFile(join(stage.folder.path, 'keys.json'), JSON.stringify(key.keySet))
+    await writeFile(join(stage.directory.path, 'keys.json'), JSON.stringify(key.keySet))
     const { origin } = stage
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
     const platforms = [CURRENT_PLATFORM, OTHER_PLATFORM]
@@ -109,7 +109,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
     sealed = await start({ mode: 'sealed' })
     await transfer(sealed, `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`, `${WIDGET} 1.1.0 ${OTHER_PLATFORM}`)
     const headers = { authorization: `Bearer ${key.jwt()}` }
-    foreignHash = (await online.ask(`/v1/providers/${WIDGET}/1.1.0/hashes/${OTHER_PLATFORM}`, { headers })).json().h1
+    foreignHash = (await online.request(`/v1/providers/${WIDGET}/1.1.0/hashes/${OTHER_PLATFORM}`, { headers })).json()
+      .h1
   })
   afterAll(() => opened.disposeAsync())
 
@@ -310,7 +311,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
   test('exec lists the available versions if an older mirror has no explain route', async () => {
     const older = createServer(async ({ url = '', headers: { authorization = '' } }, outgoing) => {
       const path = url.replace('/v1/client/explain/', '/v1/client/unknown/')
-      const { status, body } = await online.ask(path, { headers: { authorization } })
+      const { status, body } = await online.request(path, { headers: { authorization } })
       outgoing.writeHead(status, { 'content-type': 'application/json' }).end(body)
     })
     opened.defer(() => older.close().closeAllConnections())

@@ -10,7 +10,7 @@ import { directoryWith, type Files } from '../server/in-house/in-house-fixture.t
 const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { version = "~> 5.0" }\n  }\n}\n' }
 
 const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] } as unknown as SessionSettings
-const session = { settings, recall: async () => undefined }
+const session = { settings, loadResult: async () => undefined }
 
 async function listRequirements(client: Client, files: Files, ...flags: string[]): Promise<string[]> {
   const init = parseInitCommand(client, [client, `-chdir=${await directoryWith(files)}`, 'init', ...flags], {})
@@ -62,9 +62,12 @@ test.each([
 
 test("the summary omits the 404 of the client's name suggestion lookup once the cause is explained", () => {
   const traffic = new Traffic('the mirror')
-  traffic.reject('v1/providers/registry.terraform.io/-/awss/versions', { message: 'a legacy address', status: 404 })
+  traffic.recordRejection('v1/providers/registry.terraform.io/-/awss/versions', {
+    message: 'a legacy address',
+    status: 404,
+  })
   expect(traffic.summarize({ hasFailed: true })).toContain('legacy')
-  traffic.explain('registry.terraform.io/hashicorp/awss', 'it does not exist')
+  traffic.addExplanation('registry.terraform.io/hashicorp/awss', 'it does not exist')
   expect(traffic.summarize({ hasFailed: true })).not.toContain('legacy')
 })
 

@@ -30,7 +30,7 @@ let terraform: PublishedRelease
 async function openLaptop(at: Pick<LocalMirror, 'url' | 'caPem'> | undefined) {
   const laptop = await Laptop.create()
   const bin = join(laptop.home, 'bin')
-  if (at !== undefined) await laptop.use(at)
+  if (at !== undefined) await laptop.useMirror(at)
   Object.assign(laptop.env, site.env, {
     PATH: bin + delimiter + laptop.env.PATH,
     TERRAMIRROR_COMMAND: join(bin, 'terramirror'),
@@ -101,7 +101,7 @@ describe('install', () => {
     own.files.set((await own.publish('terraform', '1.10.0')).sums, 503)
     const config = { programs: own.programs, upstream: { retries: 0 } }
     await using other = await startMirror({ origin, config })
-    for (const path of [archive, windows.archive]) await other.ask(path)
+    for (const path of [archive, windows.archive]) await other.request(path)
     const install = async (range: string) => {
       await using laptop = await openLaptop(other)
       Object.assign(laptop.env, own.env)
@@ -180,7 +180,7 @@ describe('install', () => {
     expect((await laptop.install('tofu@1.8.0')).summary).toMatch(/only while npm runs.*--dir/)
     laptop.env.TERRAMIRROR_COMMAND = join(laptop.bin, 'terramirror')
     await using without = await startMirror({ origin })
-    await laptop.use(without)
+    await laptop.useMirror(without)
     expect((await laptop.install('tofu@1.8.0')).summary).toMatch(
       /does not serve tofu.*TERRAMIRROR_TOKEN.*programs: \{\}/,
     )

@@ -72,7 +72,7 @@ export class Laptop implements AsyncDisposable {
   }
 
   /** Sets the variables for a team's mirror. */
-  async use({ url, caPem }: Pick<TestMirror, 'url' | 'caPem'>, token?: string): Promise<void> {
+  async useMirror({ url, caPem }: Pick<TestMirror, 'url' | 'caPem'>, token?: string): Promise<void> {
     await this.write({ 'mirror-ca.pem': caPem })
     Object.assign(this.env, {
       TERRAMIRROR_URL: url,
@@ -125,12 +125,12 @@ export class Laptop implements AsyncDisposable {
   }
 
   /** The process of the built-in mirror, if its state file exists. */
-  async builtIn(): Promise<{ pid: number; url: string; adminUrl: string; ca: string } | undefined> {
+  async readBuiltInMirrorState(): Promise<{ pid: number; url: string; adminUrl: string; ca: string } | undefined> {
     return JSON.parse(await readFile(join(this.cache, 'mirror.json'), 'utf8').catch(() => 'null')) ?? undefined
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    if ((await this.builtIn()) !== undefined) await this.terramirror(['local', 'stop'])
+    if ((await this.readBuiltInMirrorState()) !== undefined) await this.terramirror(['local', 'stop'])
     await rm(this.root, { recursive: true, force: true })
   }
 }

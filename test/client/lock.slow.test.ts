@@ -57,7 +57,7 @@ beforeAll(async () => {
   await origin.publish({ provider: 'acme/old', version, platforms: ['linux_amd64'] })
   mirror = opened.use(await startMirror({ origin }))
   laptop = opened.use(await Laptop.create())
-  await laptop.use(mirror)
+  await laptop.useMirror(mirror)
 })
 afterAll(() => opened.disposeAsync())
 
@@ -218,7 +218,7 @@ describe('lock', () => {
     const cwd = await own.project({ [LOCK_FILE]: entry('registry.terraform.io/acme/secret', []) })
     const run = await own.terramirror(['lock'], { cwd, env: { https_proxy: `http://127.0.0.1:${proxy.port}` } })
     expect(run.stderr.match(/bypasses your host block/g)).toHaveLength(1)
-    expect(proxy.asked).not.toEqual([])
+    expect(proxy.requests).not.toEqual([])
   })
 
   test('adds only h1: hashes that the mirror computed, not those that the registry declares', async () => {

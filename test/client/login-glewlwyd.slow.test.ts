@@ -23,7 +23,7 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
     await provider.addUser({ name: 'alice', email: 'alice@example.test', groups: ['sales', 'engineering'] })
     await provider.addUser({ name: 'bob', email: 'bob@example.test', groups: ['sales'] })
     mirror = opened.use(await startMirror({ origin: opened.use(await startOrigin()) }))
-    await writeFile(join(mirror.folder, 'sso.pem'), provider.caPem)
+    await writeFile(join(mirror.directory, 'sso.pem'), provider.caPem)
   })
   afterAll(() => opened.disposeAsync())
 

@@ -71,7 +71,7 @@ function configure(...identities: object[]): Promise<void> {
 }
 
 const signIn = (notify = (_: string) => {}) =>
-  logIn(new URL(mirror.url), { browser: false, caFile: join(mirror.folder, 'all.pem'), tell: notify })
+  logIn(new URL(mirror.url), { browser: false, caFile: join(mirror.directory, 'all.pem'), notify })
 
 async function renew(login: StoredLogin): Promise<string> {
   const expired = { ...login, renewAt: 0, expiresAt: 0 }
@@ -93,9 +93,9 @@ beforeAll(async () => {
   await once(opened.use(server).listen(0, '127.0.0.1'), 'listening')
   issuer = `https://localhost:${(server.address() as AddressInfo).port}`
   mirror = opened.use(await startMirror({ origin: opened.use(await startOrigin()) }))
-  await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }))
-  await writeFile(join(mirror.folder, 'all.pem'), `${ca.caPem}\n${mirror.caPem}`)
-  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.folder, 'user'))
+  await writeFile(join(mirror.directory, 'keys.json'), JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }))
+  await writeFile(join(mirror.directory, 'all.pem'), `${ca.caPem}\n${mirror.caPem}`)
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.directory, 'user'))
   opened.defer(() => void vi.unstubAllEnvs())
 })
 beforeEach(() => {
@@ -170,7 +170,7 @@ test('a login without an ID token names the missing scope', async () => {
 
 test('a redirect from a reverse proxy is reported as such, not as a mirror without login', async () => {
   quirks.discovery = () => ({ error: 'sign in first', status: 302 })
-  const options = { browser: false, caFile: join(mirror.folder, 'all.pem'), tell() {} }
+  const options = { browser: false, caFile: join(mirror.directory, 'all.pem'), notify() {} }
   await expect(logIn(new URL(issuer), options)).rejects.toThrow('HTTP 302, a redirect')
 })
 
@@ -207,7 +207,7 @@ test('login picks the ID token if only that grants an admin role, and uses it on
   const access_token = await sign({ groups: undefined })
   quirks.token = () => ({ access_token })
   const login = await signIn()
-  const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.folder, 'user') }
+  const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.directory, 'user') }
   const stats = async (...flags: string[]) => {
     const { code } = await runCommand(['stats', '--server', mirror.adminUrl, ...flags], env)
     vi.stubEnv('TERRAMIRROR_CONFIG_DIR', env.TERRAMIRROR_CONFIG_DIR)
@@ -326,8 +326,8 @@ test('a running command switches to a new login only if it is for the same accou
 
 /** Runs a command as the user who signs in, and returns its notices and errors. */
 async function run(args: string[], env: Record<string, string> = {}): Promise<string> {
-  const directory = join(mirror.folder, 'user')
-  const flags = ['--mirror', mirror.url, '--ca-file', join(mirror.folder, 'all.pem')]
+  const directory = join(mirror.directory, 'user')
+  const flags = ['--mirror', mirror.url, '--ca-file', join(mirror.directory, 'all.pem')]
   const { stderr } = await runCommand([...args, ...flags], { TERRAMIRROR_CONFIG_DIR: directory, ...env })
   vi.stubEnv('TERRAMIRROR_CONFIG_DIR', directory)
   return stderr
@@ -441,12 +441,12 @@ test('the token of terraform login is the fallback, and once expired blocks only
   await configure({})
   const url = new URL(mirror.url)
   await logOut(url, () => undefined)
-  const file = join(mirror.folder, 'credentials.tfrc.json')
+  const file = join(mirror.directory, 'credentials.tfrc.json')
   vi.stubEnv('TF_CLI_CONFIG_FILE', file)
   onTestFinished(() => void vi.stubEnv('TF_CLI_CONFIG_FILE', undefined))
   const identify = async (host: string, token: string) => {
     await writeFile(file, JSON.stringify({ credentials: { [host]: { token } } }))
-    using opened = await openMirror({ url, caFile: join(mirror.folder, 'all.pem') })
+    using opened = await openMirror({ url, caFile: join(mirror.directory, 'all.pem') })
     return opened.profile.identity
   }
   expect(await identify(url.host, await sign())).toBe('staff')
@@ -544,7 +544,7 @@ test('logout makes the previous login the default, and warns that the provider m
   await signIn()
   const other = new URL(mirror.url)
   other.hostname = other.hostname === 'localhost' ? '127.0.0.1' : 'localhost'
-  await logIn(other, { browser: false, caFile: join(mirror.folder, 'all.pem'), tell: () => {} })
+  await logIn(other, { browser: false, caFile: join(mirror.directory, 'all.pem'), notify: () => {} })
   quirks.discovery = () => ({ revocation_endpoint: `${issuer}/revoke` })
   const warn = vi.fn()
   await logOut(other, warn)

@@ -51,7 +51,7 @@ beforeAll(async () => {
   const origin = opened.use(await startOrigin())
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
   mirror = opened.use(await startMirror({ origin, config: { defaultOrigin: HOST } }))
-  await writeFile(join(mirror.folder, 'sso.pem'), provider.caPem)
+  await writeFile(join(mirror.directory, 'sso.pem'), provider.caPem)
 })
 beforeEach(async () => {
   Object.assign(provider.state, { user: 'alice', failures: [], renewals: 0, revocations: 0 })
@@ -186,9 +186,9 @@ describe('login', () => {
     const { code, stderr } = await laptop.exec(['true'])
     expect(code).toBe(1)
     expect(stderr).toMatch(/login has expired.*default because you logged in.*--local/s)
-    expect(await laptop.builtIn()).toBeUndefined()
+    expect(await laptop.readBuiltInMirrorState()).toBeUndefined()
     expect(await laptop.exec(['true'], { flags: ['--local'] })).toMatchObject({ code: 0 })
-    expect(await laptop.builtIn()).toBeDefined()
+    expect(await laptop.readBuiltInMirrorState()).toBeDefined()
 
     await rm(loginFiles(laptop)[0] ?? '')
     expect((await laptop.terramirror(['logout'])).stdout).toBe(`Logged out of ${mirror.url}.\n`)
@@ -261,5 +261,8 @@ describe('login with JWT access tokens', () => {
 
 test('service discovery still lists modules and providers while the OIDC provider is down', async () => {
   provider.state.failures = Array(100).fill(503)
-  expect(Object.keys((await mirror.ask('/.well-known/terraform.json')).json())).toEqual(['modules.v1', 'providers.v1'])
+  expect(Object.keys((await mirror.request('/.well-known/terraform.json')).json())).toEqual([
+    'modules.v1',
+    'providers.v1',
+  ])
 })

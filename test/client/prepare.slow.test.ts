@@ -114,7 +114,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
 
   async function openLaptop(client = first): Promise<Laptop> {
     const laptop = await Laptop.create(client)
-    await laptop.use(mirror)
+    await laptop.useMirror(mirror)
     return laptop
   }
 
@@ -540,14 +540,14 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       [LOCK_FILE]: entry('large 1.0.0'),
     })
     await using stalling = await startMirror({ origin, config: { archives: { delivery: 'progressive' } } })
-    await laptop.use(stalling)
+    await laptop.useMirror(stalling)
     using _stalled = origin.fault({ kind: 'archive', times: 1 }, { stall: 0.9 })
     const killed = laptop.start([...PROGRAM, 'exec', '--', ...init], { cwd })
     await expect.poll(() => globSync(join(laptop.cache, 'work/*/unpacking/archive.zip')).length).toBe(1)
     killed.kill('SIGKILL')
     await finish(killed)
     expect(globSync(join(laptop.cache, 'providers/*'))).toEqual([])
-    await laptop.use(mirror)
+    await laptop.useMirror(mirror)
     expect((await laptop.exec(init, { cwd })).summary).toContain('1 provider prepared')
     expect(globSync(join(laptop.cache, 'work/*/*'))).toEqual([])
   })

@@ -17,7 +17,7 @@ const atGoogle = (claims: object) => ({
 })
 
 async function load(settings: object, warnings: string[] = []) {
-  await using directory = await SourceFolder.make()
+  await using directory = await SourceFolder.create()
   await directory.write({ 'config.yaml': JSON.stringify(settings) })
   return await loadConfig({ set: [], cwd: directory.path, env: {}, onWarning: (text) => warnings.push(text) })
 }

@@ -180,7 +180,7 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
     const directory = testbed.newPath()
     writeFiles(directory, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
     const listen = { port: 0, tls: { auto: true, names: [PARENT_HOST] } }
-    parent = shared.use(await startMirror({ ...testbed.options({ ...access, listen }), folder: directory }))
+    parent = shared.use(await startMirror({ ...testbed.options({ ...access, listen }), directory }))
     parentSocket = testbed.newPath()
     const relay = await forward({ path: parentSocket }, { host: '127.0.0.1', port: Number(new URL(parent.url).port) })
     shared.defer(() => void relay.close())

@@ -24,7 +24,7 @@ beforeAll(async () => {
   }
   mirror = await startMirror({ origin, config: { policy: { preReleases: false } } })
   const lock = `# Maintained by init.\n\nprovider "${HOST}/hashicorp/random" {\n  version = "3.0.0"\n}\n`
-  await writeFile(`${mirror.folder}/.terraform.lock.hcl`, lock)
+  await writeFile(`${mirror.directory}/.terraform.lock.hcl`, lock)
   const body = { providers: [{ source: 'hashicorp/random', version: '3.0.0' }], platforms: ['linux_amd64'] }
   job = (await askAdmin(mirror, '/warm', { method: 'POST', body })).json.id
   await askAdmin(mirror, `/jobs/${job}/events`)
@@ -38,7 +38,7 @@ afterAll(async () => {
 async function run(command: string): Promise<{ status: number; body: string }> {
   const shell = setUp.replace('https://localhost:8444/', mirror.adminUrl)
   const script = `${shell}\n${command.replaceAll('JOB', job)} --write-out '\\n%{http_code}'\n`
-  const { stdout } = await execute('bash', ['-euc', script], { cwd: mirror.folder })
+  const { stdout } = await execute('bash', ['-euc', script], { cwd: mirror.directory })
   const [, body = '', status = ''] = /^(.*)\n(\d{3})$/s.exec(stdout) ?? []
   return { status: Number(status), body }
 }

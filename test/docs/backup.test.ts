@@ -39,14 +39,14 @@ test('the documented commands back up a running mirror without its secrets, and 
   await using mirror = await startMirror({ origin })
   expect(await download(mirror, '1.0.0')).toBe(digest)
   await addModuleAndPin(mirror)
-  const [BACKUP, folder] = [join(mirror.folder, 'backup.tar'), join(mirror.folder, 'restored')]
-  const restoredDir = join(folder, relative(mirror.folder, mirror.dataDir))
+  const [BACKUP, directory] = [join(mirror.directory, 'backup.tar'), join(mirror.directory, 'restored')]
+  const restoredDir = join(directory, relative(mirror.directory, mirror.dataDir))
   const shell = (script: string, DATA_DIR: string) =>
     promisify(execFile)('sh', ['-ec', script], { env: { ...BASE_ENV, BACKUP, DATA_DIR } })
   await shell(BACK_UP, mirror.dataDir).catch((error) => expect(error.code).toBe(1))
   await shell(RESTORE, restoredDir)
   expect((await readdir(join(restoredDir, 'state'))).sort()).toEqual(['journals', 'records'])
-  await using restored = await startMirror({ origin, folder, config: { mode: 'sealed' } })
+  await using restored = await startMirror({ origin, directory, config: { mode: 'sealed' } })
   await expectRestored(restored, digest)
 })
 

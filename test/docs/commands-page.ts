@@ -41,8 +41,8 @@ type SharedOptions = HelpText & { readonly name: string }
 export function loadProgram(): Promise<Command> {
   // The help would name the mirror of the developer's own login.
   process.env.TERRAMIRROR_CONFIG_DIR = '/nonexistent'
-  const words = ['completion', ...Object.values(COMMAND_GROUPS).flat()]
-  return createProgram({ version: '0.0.0', words, serve: async () => undefined })
+  const args = ['completion', ...Object.values(COMMAND_GROUPS).flat()]
+  return createProgram({ version: '0.0.0', args, serve: async () => undefined })
 }
 
 /** The commands that `--help` lists below `command`, each followed by its subcommands. */

@@ -86,12 +86,12 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands in the gu
     const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# vpc\n') })))
     origin.page(REGISTRIES[0], '/vpc.zip', { status: 200, headers: {}, body })
     origin.publishModule({ module: 'acme/vpc/aws', version: '1.0.0', location: `https://${REGISTRIES[0]}/vpc.zip` })
-    const repository = opened.use(await GitRepository.make())
+    const repository = opened.use(await GitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/net', { path: repository.path, login: 'x-access-token:github-secret' })
     const claims = { repository_owner_id: '1234567', namespace_id: '1234567' }
     const issueJwt = (aud: string) => key.jwt({ ...claims, iss: issuer, aud })
-    runner = opened.use(await JobRunner.start({ folder: directory, issueJwt }))
+    runner = opened.use(await JobRunner.start({ directory, issueJwt }))
   })
   afterAll(() => opened.disposeAsync())
 

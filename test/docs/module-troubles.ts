@@ -20,7 +20,7 @@ export const MODULE_TROUBLES: Readonly<Record<string, Trouble>> = {
     return { module: publish(setup, source, `git::https://${HOST}/git/acme/private.git?ref=v1.0.0`) }
   },
   'module-tag-moved': async (setup, source) => {
-    const repository = setup.opened.use(await GitRepository.make())
+    const repository = setup.opened.use(await GitRepository.create())
     setup.origin.serveGit('acme/moved', repository)
     await repository.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
     const module = publish(setup, source, `git::https://${HOST}/git/acme/moved.git?ref=v1.0.0`)

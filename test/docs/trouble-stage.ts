@@ -60,27 +60,27 @@ const BROKEN_SERVER_KINDS = [
 /** The caller must dispose of the result. */
 export async function openStage(): Promise<Stage> {
   await using opened = new AsyncDisposableStack()
-  const authority = await createTestAuthority()
+  const ca = await createTestAuthority()
   const origin = opened.use(
-    await startOrigin({ authority, hosts: [HOST, PRIVATE_HOST, LIMITED_HOST], tokens: { [PRIVATE_HOST]: 'a-token' } }),
+    await startOrigin({ ca, hosts: [HOST, PRIVATE_HOST, LIMITED_HOST], tokens: { [PRIVATE_HOST]: 'a-token' } }),
   )
   const start = async (config = {}, more = {}) => {
     const log = { format: 'text', level: 'info' }
     return opened.use(await startMirror({ origin, config: { log, upstream: { retries: 0 }, ...config }, ...more }))
   }
   const mirror = await start({ origins: { [UNTRUSTED_HOST]: { address: origin.address } } })
-  const sealed = await start({ mode: 'sealed' }, { folder: await prepareCachedModule(opened, origin) })
+  const sealed = await start({ mode: 'sealed' }, { directory: await prepareCachedModule(opened, origin) })
   const full = await start({}, { wrapBlobs: withoutSpace })
   const guarded = await start({ auth: {} })
   const plain = await start({ listen: { port: 0, tls: 'off' }, freshness: { versions: '0s' } })
   const brokenServers = {} as Record<Imposter, string>
-  for (const kind of BROKEN_SERVER_KINDS) brokenServers[kind] = await startBrokenServer(kind, { authority, opened })
+  for (const kind of BROKEN_SERVER_KINDS) brokenServers[kind] = await startBrokenServer(kind, { authority: ca, opened })
   const mirrors = [mirror, sealed, full, guarded, plain]
   const resources = opened.move()
   return {
     ...{ origin, mirror, sealed, full, guarded, plain, brokenServers },
     opened: resources,
-    caPem: [authority.caPem, ...mirrors.map(({ caPem }) => caPem)].join('\n'),
+    caPem: [ca.caPem, ...mirrors.map(({ caPem }) => caPem)].join('\n'),
     log: () => mirrors.map(({ logText }) => logText).join(''),
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
@@ -97,7 +97,7 @@ async function prepareCachedModule(opened: AsyncDisposableStack, origin: TestOri
     origin.publishModule({ module: SEALED_MODULE, version, location: MODULE_FILES })
   }
   const { path } = opened.use(await makeTempFolder())
-  await using online = await startMirror({ origin, folder: path })
+  await using online = await startMirror({ origin, directory: path })
   await askModule(online, SEALED_MODULE, '1.0.0')
   return path
 }

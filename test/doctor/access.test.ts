@@ -36,7 +36,7 @@ beforeAll(async () => {
   key.publishAt(origin)
   server = opened.use(await createPatient(origin))
   laptop = opened.use(await createPatient(origin))
-  mirror = opened.use(await startMirror({ origin, folder: server.folder, config: settings() }))
+  mirror = opened.use(await startMirror({ origin, directory: server.directory, config: settings() }))
   for (const team of ['blue', 'red']) await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', as(team))
   await mirror.index('red/widget', { headers: { authorization: `Bearer ${key.jwt()}` } })
 })
@@ -46,9 +46,9 @@ type Options = Partial<ExaminationOptions> & { token?: string; client?: string }
 
 /** Every run also asserts that no token or signed link is shown. */
 async function examine({ token, client, env, ...options }: Options, fixture = server): Promise<Findings> {
-  const trust = { SSL_CERT_FILE: join(mirror.dataDir, 'trust/ca.pem'), SSL_CERT_DIR: join(laptop.folder, 'none') }
+  const trust = { SSL_CERT_FILE: join(mirror.dataDir, 'trust/ca.pem'), SSL_CERT_DIR: join(laptop.directory, 'none') }
   if (client !== undefined) await fixture.write('cli.tfrc', client)
-  const findings = await fixture.examine({
+  const findings = await fixture.runDoctor({
     ...{ isOffline: true, providers: [], baseUrl: new URL(mirror.url) },
     ...(client === undefined ? {} : { clientFile: 'cli.tfrc' }),
     env: { ...trust, TERRAMIRROR_TOKEN: token, ...env },
@@ -61,28 +61,32 @@ async function examine({ token, client, env, ...options }: Options, fixture = se
 describe('a healthy mirror with authentication', () => {
   test('gets no warnings from doctor when no token is given', async () => {
     const findings = await examine({ isOffline: false })
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('skipped base URL: documents')).toContain('--token-file')
-    expect(findings.about('ok identity ci')).toContain('has 1 key')
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('skipped base URL: documents')).toContain('--token-file')
+    expect(findings.linesStartingWith('ok identity ci')).toContain('has 1 key')
   })
 
   test("is probed by doctor with a package that the token's policy allows", async () => {
     const findings = await examine({ tokenFile: await server.write('token', `\ufeff${RED}\r\n`) })
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('ok base URL')).toMatch(/red\/widget arrive unchanged\n.*ranges arrive unchanged/)
-    expect(findings.about('ok token of')).toMatch(
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('ok base URL')).toMatch(/red\/widget arrive unchanged\n.*ranges arrive unchanged/)
+    expect(findings.linesStartingWith('ok token of')).toMatch(
       /auth.tokens.red\n.*would see the providers .*\/red\/\*.*\n.*accepts it/,
     )
   })
 
   test('hints at --modules in "list", and at named policies in "policy"', async () => {
-    await mirror.ask(`/v1/modules/${HOST}/red/net/aws/1.0.0/download`, as('red'))
+    await mirror.request(`/v1/modules/${HOST}/red/net/aws/1.0.0/download`, as('red'))
     await expect.poll(async () => (await operate(mirror, 'list')).stderr).toContain('cached modules: 1; --modules')
     expect((await operate(mirror, 'policy')).stderr).toContain('"terramirror policy red"')
   })
 
   test('passes the health check and serves the operator commands', async () => {
-    const config = await loadConfig({ set: [`listen.port=${new URL(mirror.url).port}`], cwd: server.folder, env: {} })
+    const config = await loadConfig({
+      set: [`listen.port=${new URL(mirror.url).port}`],
+      cwd: server.directory,
+      env: {},
+    })
     expect(await findHealthProblem(config)).toBeUndefined()
     for (const line of ['list', 'stats', 'origins', 'verify', 'show red/widget', 'explain red/widget 1.0.0']) {
       expect(await operate(mirror, ...line.split(' ')), line).toMatchObject({ code: 0 })
@@ -95,22 +99,26 @@ describe("doctor's token checks", () => {
     ['revoked', /which is revoked.*\n.*rejects it: the token was revoked/],
     ['foreign', /not in auth.tokens.*\n.*rejects it: this mirror does not know/],
   ])('report that both the configuration and the running mirror reject a %s token', async (name, reason) => {
-    const problems = (await examine({ token: tokenOf(name) })).about('problem token')
+    const problems = (await examine({ token: tokenOf(name) })).linesStartingWith('problem token')
     expect(problems).toMatch(reason)
     expect(problems).not.toContain('run this with')
   })
 
   test('warn two weeks before a token expires, and report a problem once it has expired', async () => {
     const at = (day: string) => examine({ token: tokenOf('expired'), now: () => new Date(day) })
-    expect((await at('2089-12-18')).about('warning tokens')).toBe('')
-    expect((await at('2089-12-20')).about('warning tokens')).toContain('auth.tokens.expired expires at 2090-01-02')
-    expect((await at('2090-01-02')).about('problem token of')).toContain('which expired at 2090-01-02')
+    expect((await at('2089-12-18')).linesStartingWith('warning tokens')).toBe('')
+    expect((await at('2089-12-20')).linesStartingWith('warning tokens')).toContain(
+      'auth.tokens.expired expires at 2090-01-02',
+    )
+    expect((await at('2090-01-02')).linesStartingWith('problem token of')).toContain('which expired at 2090-01-02')
   })
 
   test('send the token only to a server with a trusted certificate', async () => {
-    expect((await examine({ token: RED }, laptop)).about('ok token')).toContain('accepts it')
-    const env = { SSL_CERT_FILE: join(laptop.folder, 'origin-ca.pem') }
-    expect((await examine({ token: RED, env }, laptop)).about('skipped token')).toContain('no trusted connection')
+    expect((await examine({ token: RED }, laptop)).linesStartingWith('ok token')).toContain('accepts it')
+    const env = { SSL_CERT_FILE: join(laptop.directory, 'origin-ca.pem') }
+    expect((await examine({ token: RED, env }, laptop)).linesStartingWith('skipped token')).toContain(
+      'no trusted connection',
+    )
   })
 
   test('test the token behind a reverse proxy that forwards only /providers/', async () => {
@@ -121,12 +129,12 @@ describe("doctor's token checks", () => {
     })
     const env = { SSL_CERT_FILE: await laptop.write('front.pem', proxy.caPem) }
     const findings = await examine({ token: RED, env, baseUrl: new URL(proxy.url) }, laptop)
-    expect(findings.about('ok token')).toContain('accepts it')
-    expect(findings.about('ok base URL')).toContain('the mirror responds')
+    expect(findings.linesStartingWith('ok token')).toContain('accepts it')
+    expect(findings.linesStartingWith('ok base URL')).toContain('the mirror responds')
   })
 
   test('do not print a token that was passed to --token-file by mistake', async () => {
-    const args = ['--offline', '--config', join(laptop.folder, 'config.yaml'), '--token-file', RED]
+    const args = ['--offline', '--config', join(laptop.directory, 'config.yaml'), '--token-file', RED]
     const { code, stdout } = await runCommand(['doctor', ...args])
     expect([code, stdout]).toEqual([1, expect.stringContaining('--token-file cannot be read (ENOENT)')])
     expect(stdout).not.toContain(RED)
@@ -135,10 +143,12 @@ describe("doctor's token checks", () => {
   test("report a token that is treated as anonymous, unless it may be the origin's own token", async () => {
     await mirror.reload(settings({ anonymous: 'public' }))
     await using _ = { [Symbol.asyncDispose]: () => mirror.reload(settings()) }
-    expect((await examine({ token: 'planted' })).about('problem token')).toContain('treats its holder as anonymous')
+    expect((await examine({ token: 'planted' })).linesStartingWith('problem token')).toContain(
+      'treats its holder as anonymous',
+    )
     const findings = await examine({ client: recommendedConfig(mirror.url) + credentialsConfig(HOST, 'planted') })
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('ok token of')).toContain(
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('ok token of')).toContain(
       `anonymous caller, its holder would see the providers ${HOST}/acme/*;`,
     )
   })
@@ -147,15 +157,15 @@ describe("doctor's token checks", () => {
 test('doctor and stats report a rejected reload, a revoked token that still works, and a pending restart', async () => {
   await using fixture = await createPatient(origin)
   const config = { ...twoTeams(), admin: { listen: { port: await freePort() } } }
-  await using running = await startMirror({ origin, folder: fixture.folder, config })
+  await using running = await startMirror({ origin, directory: fixture.directory, config })
   const revoking = { ...config, ...twoTeams({ tokens: { red: tokenEntry('red', { revoked: true }) } }) }
   const diagnose = () => examine({ token: RED, baseUrl: new URL(running.url) }, fixture)
   await running.reload({ ...config, mode: 'sealed' })
   await running.reload({ ...revoking, mode: 'sealed', upstream: { caFile: './missing' } })
   const findings = await diagnose()
-  expect(findings.about('problem reload')).toContain('upstream.caFile')
-  expect(findings.about('warning reload')).toContain('changes to mode')
-  expect(findings.about('problem token')).toContain('accepts it, although the configuration rejects it')
+  expect(findings.linesStartingWith('problem reload')).toContain('upstream.caFile')
+  expect(findings.linesStartingWith('warning reload')).toContain('changes to mode')
+  expect(findings.linesStartingWith('problem token')).toContain('accepts it, although the configuration rejects it')
   expect((await operate(running, 'stats')).stdout).toMatch(/last reload +REJECTED.*\n.*caFile.*\nneeds restart +mode/)
   await running.reload(revoking)
   expect((await diagnose()).all.filter(({ check }) => check === 'reload')).toMatchObject([{ verdict: 'ok' }])
@@ -164,10 +174,12 @@ test('doctor and stats report a rejected reload, a revoked token that still work
 describe("doctor's JWT checks", () => {
   test('report which providers the job with this JWT may use', async () => {
     const findings = await examine({ token: key.jwt(), providers: [`${HOST}/red/widget`, `${HOST}/blue/widget`] })
-    expect(findings.about('ok token of')).toMatch(
+    expect(findings.linesStartingWith('ok token of')).toMatch(
       /identity ci, and the JWT is valid\n.*this job would see.*\n.*may use/,
     )
-    expect(findings.complaints).toEqual([expect.stringContaining('blue/widget: policies.red.providers: no pattern')])
+    expect(findings.warningsAndProblems).toEqual([
+      expect.stringContaining('blue/widget: policies.red.providers: no pattern'),
+    ])
   })
 
   test.each([
@@ -182,45 +194,45 @@ describe("doctor's JWT checks", () => {
 
   test('report an invalid signature, and list no access for that JWT', async () => {
     const findings = await examine({ token: new IssuerKey().jwt({}, { kid: key.id }) })
-    expect(findings.about('problem token')).toMatch(/identity ci, but .* signature is not valid/)
-    expect(findings.about('ok token of')).toBe('')
+    expect(findings.linesStartingWith('problem token')).toMatch(/identity ci, but .* signature is not valid/)
+    expect(findings.linesStartingWith('ok token of')).toBe('')
   })
 })
 
 describe('doctor on a mirror that has never run', () => {
   async function examineNew(more: More): Promise<Findings> {
     await using fixture = await createPatient(origin, { ...settings(), ...more })
-    const findings = await fixture.examine({ env: { TERRAMIRROR_TOKEN: key.jwt() }, providers: [] })
-    expect(await readdir(fixture.folder)).toEqual(['config.yaml', 'origin-ca.pem'])
+    const findings = await fixture.runDoctor({ env: { TERRAMIRROR_TOKEN: key.jwt() }, providers: [] })
+    expect(await readdir(fixture.directory)).toEqual(['config.yaml', 'origin-ca.pem'])
     return findings
   }
 
   test('contacts no OIDC issuer if the mirror is sealed', async () => {
     origin.reset()
-    expect((await examineNew({ mode: 'sealed' })).about('problem identity ci')).toContain('set "keys"')
+    expect((await examineNew({ mode: 'sealed' })).linesStartingWith('problem identity ci')).toContain('set "keys"')
     const keys = await laptop.write('keys.json', JSON.stringify(key.keySet))
     const withFile = await examineNew({
       mode: 'sealed',
       ...settings({ identities: [identityEntry(origin, { keys })] }),
     })
-    expect(withFile.about('ok token of')).toContain('the JWT is valid')
+    expect(withFile.linesStartingWith('ok token of')).toContain('the JWT is valid')
     expect(origin.requests).toEqual([])
   })
 
   test('reports a failing OIDC issuer as a problem, but only warns once its keys are stored', async () => {
     using _ = origin.fault({ when: ({ url }) => url === '/keys' }, { status: 403 })
-    expect((await examineNew({})).about('problem identity ci')).toMatch(/cannot be fetched: .*403/)
-    expect((await examine({ isOffline: false })).about('warning identity ci')).toContain('stay in use')
+    expect((await examineNew({})).linesStartingWith('problem identity ci')).toMatch(/cannot be fetched: .*403/)
+    expect((await examine({ isOffline: false })).linesStartingWith('warning identity ci')).toContain('stay in use')
   })
 
   test('summarizes the policies, and reports patterns for unknown hosts', async () => {
     const providers = { include: ['hashicorp/*', '*/acme/*'], exclude: ['*/*/old'] }
     const findings = await examineNew({ policy: { providers, git: { exclude: ['git.test/a/b'] }, minimumAge: '3d' } })
-    expect(findings.complaints.filter((line) => / policy[.:]/.test(line))).toEqual([
+    expect(findings.warningsAndProblems.filter((line) => / policy[.:]/.test(line))).toEqual([
       expect.stringContaining('registry.terraform.io/hashicorp/* matches nothing'),
       expect.stringContaining('git.test is not in "git"'),
     ])
-    expect(findings.about('ok policies.public')).toContain(
+    expect(findings.linesStartingWith('ok policies.public')).toContain(
       `the providers ${HOST}/acme/* that are also in registry.terraform.io/hashicorp/*, */acme/* except */*/old; the modules ${HOST}/acme/*/*; no version younger than 3d`,
     )
   })
@@ -237,8 +249,8 @@ describe("doctor's check of client credentials", () => {
     ['TF_TOKEN', () => ({ client: bothServicesConfig(mirror.url) + credentialsConfig(HOST, 'other'), env })],
   ])("finds the client's token in %s", async (_, options) => {
     const findings = await examine(options())
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('ok token of')).toMatch(/auth.tokens.red.*accepts it/s)
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('ok token of')).toMatch(/auth.tokens.red.*accepts it/s)
   })
 
   test.each<[string, () => Options]>([
@@ -249,6 +261,6 @@ describe("doctor's check of client credentials", () => {
     ['rejected in a path', () => ({ client: bothServicesConfig(`${mirror.url}t/${tokenOf('blue')}/`) })],
     ['/t/TOKEN/providers/', () => ({ client: networkMirrorConfig(`${mirror.url}t/${RED}/providers`) })],
   ])('reports misconfigured credentials with the message "%s"', async (text, options) => {
-    expect((await examine(options())).complaints.join('\n')).toContain(text)
+    expect((await examine(options())).warningsAndProblems.join('\n')).toContain(text)
   })
 })

@@ -33,10 +33,10 @@ afterAll(async () => {
 })
 
 async function examineBehind(proxy: Pick<OddFront, 'caPem'>, baseUrl: string): Promise<Findings> {
-  const roots = join(mirror.folder, 'front-ca.pem')
+  const roots = join(mirror.directory, 'front-ca.pem')
   await writeFile(roots, proxy.caPem)
-  const file = join(mirror.folder, 'config.yaml')
-  const usual = { file, set: [], cwd: mirror.folder, env: { SSL_CERT_FILE: roots }, isOffline: true, providers: [] }
+  const file = join(mirror.directory, 'config.yaml')
+  const usual = { file, set: [], cwd: mirror.directory, env: { SSL_CERT_FILE: roots }, isOffline: true, providers: [] }
   return new Findings(await examine({ ...usual, baseUrl: new URL(baseUrl) }))
 }
 
@@ -53,19 +53,19 @@ const isMetadata = ({ path }: PassedAnswer) => /\/providers\/.*\.json$/.test(pat
 const isArchive = ({ path }: PassedAnswer) => path.endsWith('.zip')
 
 test('doctor accepts a reverse proxy that forwards responses unchanged', async () => {
-  expect((await examineAltered(() => undefined)).complaints).toEqual([])
+  expect((await examineAltered(() => undefined)).warningsAndProblems).toEqual([])
 })
 
 test('doctor accepts a reverse proxy that compresses metadata with gzip', async () => {
   const findings = await examineAltered((response) => {
     if (isMetadata(response)) setBody(response, gzipSync(response.body), { 'content-encoding': 'gzip' })
   })
-  expect(findings.complaints).toEqual([])
+  expect(findings.warningsAndProblems).toEqual([])
 })
 
 test('doctor accepts a reverse proxy that strips its path prefix', async () => {
   await using proxy = await startTlsFront({ prefix: '/mirrors/tf', target: mirror.url, redirectDiscovery: true })
-  expect((await examineBehind(proxy, proxy.url)).complaints).toEqual([])
+  expect((await examineBehind(proxy, proxy.url)).warningsAndProblems).toEqual([])
 })
 
 const broken: readonly [string, (response: PassedAnswer) => void, RegExp][] = [
@@ -141,7 +141,7 @@ const broken: readonly [string, (response: PassedAnswer) => void, RegExp][] = [
 ]
 test.each(broken)('doctor reports a reverse proxy that %s', async (_, alter, expected) => {
   const findings = await examineAltered(alter)
-  expect(findings.complaints.join('\n')).toMatch(expected)
+  expect(findings.warningsAndProblems.join('\n')).toMatch(expected)
   expect(findings.lines.join()).not.toContain('hunter2')
 })
 
@@ -149,14 +149,14 @@ test('doctor accepts a gateway that does not expose /healthz', async () => {
   const findings = await examineAltered((response) => {
     if (response.path === '/healthz') Object.assign(response, { status: 404, headers: {}, body: Buffer.of() })
   })
-  expect(findings.complaints).toEqual([])
-  expect(findings.about('ok base URL: archives')).toContain('arrive unchanged')
+  expect(findings.warningsAndProblems).toEqual([])
+  expect(findings.linesStartingWith('ok base URL: archives')).toContain('arrive unchanged')
 })
 
 test('doctor reports a reverse proxy that does not strip its path prefix', async () => {
   await using proxy = await startOddFront(mirror.url, () => undefined)
   const findings = await examineBehind(proxy, `${proxy.url}mirrors/tf/`)
-  expect(findings.about('problem base URL')).toMatch(
+  expect(findings.linesStartingWith('problem base URL')).toMatch(
     /receives \/mirrors\/tf\/ as part of each path.*remove \/mirrors\/tf\/ before/,
   )
 })
@@ -164,17 +164,17 @@ test('doctor reports a reverse proxy that does not strip its path prefix', async
 test('doctor warns if service discovery is not reachable at the root of the host', async () => {
   await using proxy = await startTlsFront({ prefix: '/mirrors/tf', target: mirror.url })
   const findings = await examineBehind(proxy, proxy.url)
-  expect(findings.about('warning base URL: service discovery')).toMatch(
+  expect(findings.linesStartingWith('warning base URL: service discovery')).toMatch(
     /returns 404.*Configure the proxy to redirect it/,
   )
 })
 
 test('doctor reports an https base URL whose server speaks plain HTTP', async () => {
   const findings = await examineBehind({ caPem: origin.caPem }, mirror.url.replace('http:', 'https:'))
-  expect(findings.about('problem base URL')).toMatch(/speaks plain http.*TLS proxy/)
+  expect(findings.linesStartingWith('problem base URL')).toMatch(/speaks plain http.*TLS proxy/)
 })
 
 test('doctor reports a base URL that begins with http://', async () => {
   const findings = await examineBehind({ caPem: origin.caPem }, mirror.url)
-  expect(findings.about('problem base URL')).toMatch(/is plain http, which clients reject.*https address/)
+  expect(findings.linesStartingWith('problem base URL')).toMatch(/is plain http, which clients reject.*https address/)
 })

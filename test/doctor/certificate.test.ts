@@ -34,7 +34,7 @@ async function examineFiles(
   await fixture.write('tls.crt', files.cert)
   await fixture.write('tls.key', files.key)
   const env = root === undefined ? {} : { SSL_CERT_FILE: await fixture.write('roots.pem', root) }
-  return await fixture.examine({ env })
+  return await fixture.runDoctor({ env })
 }
 
 async function examineCertificate(overrides: Oddity): Promise<Findings> {
@@ -45,7 +45,7 @@ async function examineCertificate(overrides: Oddity): Promise<Findings> {
 describe("doctor's check of certificate files", () => {
   test('accepts a valid certificate', async () => {
     const findings = await examineCertificate({})
-    expect(findings.about('ok certificate')).not.toBe('')
+    expect(findings.linesStartingWith('ok certificate')).not.toBe('')
   })
 
   test('accepts a certificate without the public name if the mirror is behind a TLS proxy', async () => {
@@ -55,11 +55,13 @@ describe("doctor's check of certificate files", () => {
       tls: { certFile: './tls.crt', keyFile: './tls.key' },
       behindTlsProxy: true,
     }
-    expect((await examineFiles({ cert: pem, key: keyPem }, ca.pem, { listen })).about('ok certificate')).not.toBe('')
+    expect(
+      (await examineFiles({ cert: pem, key: keyPem }, ca.pem, { listen })).linesStartingWith('ok certificate'),
+    ).not.toBe('')
   })
 
   test('accepts a wildcard certificate', async () => {
-    expect((await examineCertificate({ names: ['*.example.test'] })).about('ok certificate')).not.toBe('')
+    expect((await examineCertificate({ names: ['*.example.test'] })).linesStartingWith('ok certificate')).not.toBe('')
   })
 
   const cases: readonly [string, Oddity, RegExp][] = [
@@ -94,31 +96,33 @@ describe("doctor's check of certificate files", () => {
     ['with an RSA key of 768 bits', { key: rsa(768) }, /problem certificate: .*768 bits, which Go rejects/],
   ]
   test.each(cases)('reports a certificate %s', async (_, overrides, expected) => {
-    expect((await examineCertificate(overrides)).complaints.join('\n')).toMatch(expected)
+    expect((await examineCertificate(overrides)).warningsAndProblems.join('\n')).toMatch(expected)
   })
 
   test('reports a certificate that is signed with SHA-1', async () => {
     const old = await createOddAuthority(rsa(2048, 'SHA-1'))
     const { pem, keyPem } = await old.issue({})
     const findings = await examineFiles({ cert: pem, key: keyPem }, old.pem)
-    expect(findings.about('problem certificate')).toMatch(/signed with .*sha1.*, which Go rejects.*SHA-256/i)
+    expect(findings.linesStartingWith('problem certificate')).toMatch(
+      /signed with .*sha1.*, which Go rejects.*SHA-256/i,
+    )
   })
 
   test('reports a chain that lacks its intermediate CA', async () => {
     const intermediate = await ca.issue({ isAuthority: true, names: [] })
     const { pem, keyPem } = await intermediate.issue({})
     const alone = await examineFiles({ cert: pem, key: keyPem }, ca.pem)
-    expect(alone.about('problem certificate')).toMatch(
+    expect(alone.linesStartingWith('problem certificate')).toMatch(
       /chain is not complete: CN=Odd authority.*append its certificate/,
     )
     const whole = await examineFiles({ cert: pem + intermediate.pem, key: keyPem }, ca.pem)
-    expect(whole.about('ok certificate')).not.toBe('')
+    expect(whole.linesStartingWith('ok certificate')).not.toBe('')
   })
 
   test('warns about a certificate from a CA that clients do not trust', async () => {
     const { pem, keyPem } = await ca.issue({})
     const findings = await examineFiles({ cert: pem + ca.pem, key: keyPem }, undefined)
-    expect(findings.about('warning certificate')).toMatch(
+    expect(findings.linesStartingWith('warning certificate')).toMatch(
       /CN=Odd authority.* is not trusted.*Give that CA to every client/,
     )
   })
@@ -126,7 +130,7 @@ describe("doctor's check of certificate files", () => {
   test('reports a private key that does not match the certificate', async () => {
     const [{ pem }, { keyPem }] = [await ca.issue({}), await ca.issue({})]
     const findings = await examineFiles({ cert: pem, key: keyPem }, ca.pem)
-    expect(findings.about('problem certificate')).toMatch(
+    expect(findings.linesStartingWith('problem certificate')).toMatch(
       /tls\.key does not belong to the first certificate.*Correct the file/,
     )
   })
@@ -137,7 +141,7 @@ describe("doctor's check of certificate files", () => {
     const findings = await examineFiles({ cert: pem, key: keyPem }, ca.pem, {
       listen: { port: await freePort(), tls },
     })
-    expect(findings.about('problem certificate')).toMatch(/none\.pem cannot be read \(ENOENT\)/)
+    expect(findings.linesStartingWith('problem certificate')).toMatch(/none\.pem cannot be read \(ENOENT\)/)
   })
 })
 
@@ -146,8 +150,8 @@ describe("doctor's check of the generated certificate", () => {
 
   test('reports that the certificate lacks the host name that clients use', async () => {
     await using fixture = await createPatient(origin, sealed)
-    const findings = await fixture.examine({ baseUrl: new URL('https://mirror.corp.example/') })
-    expect(findings.about('problem certificate')).toMatch(
+    const findings = await fixture.runDoctor({ baseUrl: new URL('https://mirror.corp.example/') })
+    expect(findings.linesStartingWith('problem certificate')).toMatch(
       /clients use mirror\.corp\.example.*names: \[mirror\.corp\.example\]/,
     )
   })
@@ -161,24 +165,26 @@ describe("doctor's check of the generated certificate", () => {
     await using fixture = await createPatient(origin, { ...sealed, publicUrl: 'https://mirror.corp.example/' })
     await fixture.write('data/state/tls/ca.pem', made.authority.certificate.toString(), 0o644)
     await fixture.write('data/state/tls/server.pem', pair.certificate, 0o644)
-    const findings = await fixture.examine()
-    expect(findings.about('warning certificate')).toMatch(
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('warning certificate')).toMatch(
       /is not allowed to sign for mirror\.corp\.example: the next start reissues its certificate.*ca\.pem/,
     )
   })
 
   test('advises a restart for a certificate that is not valid yet, and accepts a name added later', async () => {
     await using fixture = await createPatient(origin, { ...sealed, publicUrl: 'https://localhost/' })
-    const dataDir = join(fixture.folder, 'data')
+    const dataDir = join(fixture.directory, 'data')
     const start = async (names: string[], now = new Date()) => {
       const place = { dataDir, stateDir: join(dataDir, 'state'), listenHost: '::', log: silentLog(), now: () => now }
       await using _ = await openTlsIdentity({ ...place, tls: { auto: true, names } })
     }
     const set = ['listen.tls={ auto: true, names: [new.test] }']
     await start([], new Date(Date.now() + 30 * 86_400_000))
-    expect((await fixture.examine()).about('problem certificate')).toMatch(/not valid before.*Then restart the mirror/)
+    expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toMatch(
+      /not valid before.*Then restart the mirror/,
+    )
     await start(['new.test'])
-    expect((await fixture.examine({ set })).about('ok certificate')).toContain('clients accept')
+    expect((await fixture.runDoctor({ set })).linesStartingWith('ok certificate')).toContain('clients accept')
   })
 
   test("reports a certificate with a name outside its CA's name constraints", async () => {
@@ -190,14 +196,14 @@ describe("doctor's check of the generated certificate", () => {
     await using fixture = await createPatient(origin, sealed)
     await fixture.write('data/state/tls/ca.pem', made.authority.certificate.toString(), 0o644)
     await fixture.write('data/state/tls/server.pem', pair.certificate, 0o644)
-    expect((await fixture.examine()).about('problem certificate')).toMatch(
+    expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toMatch(
       /is not allowed to sign for evil\.example \(its name constraints\)/,
     )
   })
 
   test('warns if TLS is off and no TLS proxy address is configured', async () => {
     await using fixture = await createPatient(origin, { ...sealed, listen: { port: await freePort(), tls: 'off' } })
-    expect((await fixture.examine()).about('warning certificate')).toMatch(
+    expect((await fixture.runDoctor()).linesStartingWith('warning certificate')).toMatch(
       /listen\.tls is off, and clients reject.*TLS proxy/,
     )
   })

@@ -34,17 +34,17 @@ afterAll(() => origin[Symbol.asyncDispose]())
 /** Examines a mirror that does not run, with this configuration. */
 async function examineWith(more: More, prepare?: (directory: string) => Promise<unknown>): Promise<Findings> {
   await using fixture = await createPatient(origin, more)
-  await prepare?.(fixture.folder)
-  return await fixture.examine()
+  await prepare?.(fixture.directory)
+  return await fixture.runDoctor()
 }
 
 describe('doctor on a healthy mirror', () => {
   test("finds no problems before the mirror's first start", async () => {
     const findings = await examineWith({})
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('ok origin')).toMatch(/signed by key [0-9A-F]{16}/i)
-    expect(findings.about('ok clock')).toContain('agrees with the origins')
-    expect(findings.about('ok lock')).toContain('is not running')
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('ok origin')).toMatch(/signed by key [0-9A-F]{16}/i)
+    expect(findings.linesStartingWith('ok clock')).toContain('agrees with the origins')
+    expect(findings.linesStartingWith('ok lock')).toContain('is not running')
   })
 
   describe('doctor on a running mirror', () => {
@@ -69,12 +69,12 @@ describe('doctor on a healthy mirror', () => {
 
     const examineRunning = async (clientFile?: string, more: Record<string, unknown> = {}) => {
       const given = clientFile === undefined ? {} : { clientFile }
-      const file = join(mirror.folder, 'config.yaml')
-      const usual = { file, set: [], cwd: mirror.folder, env, isOffline: false, providers: [] }
+      const file = join(mirror.directory, 'config.yaml')
+      const usual = { file, set: [], cwd: mirror.directory, env, isOffline: false, providers: [] }
       return new Findings(await examine({ ...usual, ...given, ...more }))
     }
     const writeClient = async (text: string) => {
-      const file = join(mirror.folder, 'terraformrc')
+      const file = join(mirror.directory, 'terraformrc')
       await writeFile(file, text)
       return file
     }
@@ -83,7 +83,7 @@ describe('doctor on a healthy mirror', () => {
       const baseUrl = `https://localhost:${port}/`
       const made = { client: 'terraform', door: 'both', direct: false, baseUrl, origins: [HOST] } as const
       const findings = await examineRunning(await writeClient(formatClientConfiguration(made)))
-      expect(findings.complaints).toEqual([])
+      expect(findings.warningsAndProblems).toEqual([])
       const first = [
         'configuration',
         'secret files',
@@ -101,11 +101,12 @@ describe('doctor on a healthy mirror', () => {
         'base URL: archives',
       ]
       const last = ['base URL: documents', 'base URL: service discovery', 'client file']
-      for (const name of [...first, ...more, ...last]) expect(findings.about(`ok ${name}`), name).not.toBe('')
+      for (const name of [...first, ...more, ...last])
+        expect(findings.linesStartingWith(`ok ${name}`), name).not.toBe('')
     })
 
     test('exits with 0 and prints "no problems found"', async () => {
-      const file = join(mirror.folder, 'config.yaml')
+      const file = join(mirror.directory, 'config.yaml')
       const run = await runCommand(['doctor', '--config', file, '--offline', '--json'], env)
       expect([run.code, JSON.parse(run.stdout).well]).toEqual([0, true])
       const text = await runCommand(['doctor', '--config', file, '--offline'], env)
@@ -116,39 +117,43 @@ describe('doctor on a healthy mirror', () => {
     test.runIf(runsAsRoot())(
       "skips checks, instead of failing them, for a user who cannot read the mirror's files",
       async () => {
-        await chmod(mirror.folder, 0o755)
-        const args = ['doctor', '--config', join(mirror.folder, 'config.yaml'), '--offline', '--json']
+        await chmod(mirror.directory, 0o755)
+        const args = ['doctor', '--config', join(mirror.directory, 'config.yaml'), '--offline', '--json']
         const [program, ...rest] = PROGRAM
         const options = { env: PROCESS_ENV, uid: 65_534, gid: 65_534, cwd: '/' }
         const { stdout } = await promisify(execFile)(program, [...rest, ...args], options).catch((error) => error)
         const findings = new Findings(JSON.parse(stdout).findings)
-        expect(findings.about('problem')).toBe('')
-        expect(findings.about('ok listener')).toContain('a mirror responds')
+        expect(findings.linesStartingWith('problem')).toBe('')
+        expect(findings.linesStartingWith('ok listener')).toContain('a mirror responds')
         for (const name of ['folders', 'lock', 'admin API', 'certificate', 'served certificate']) {
-          expect(findings.about(`skipped ${name}:`), name).toMatch(/cannot access \/.*; run as root/)
+          expect(findings.linesStartingWith(`skipped ${name}:`), name).toMatch(/cannot access \/.*; run as root/)
         }
       },
     )
 
     test("explains how to trust the mirror's private CA if the client does not", async () => {
       const findings = await examineRunning(undefined, { env: {} })
-      expect(findings.about('warning base URL: certificate')).toMatch(/private CA .* is not trusted .*SSL_CERT_FILE=/)
+      expect(findings.linesStartingWith('warning base URL: certificate')).toMatch(
+        /private CA .* is not trusted .*SSL_CERT_FILE=/,
+      )
     })
 
     test('reports that SSL_CERT_FILE names a missing file', async () => {
       const findings = await examineRunning(undefined, { env: { SSL_CERT_FILE: '/nowhere/ca.pem' } })
-      expect(findings.about('problem base URL: certificate')).toContain('/nowhere/ca.pem, which cannot be read')
+      expect(findings.linesStartingWith('problem base URL: certificate')).toContain(
+        '/nowhere/ca.pem, which cannot be read',
+      )
     })
 
     test('reports that the served certificate differs from the configured file', async () => {
       // Use another file, because the mirror would regenerate its own as soon as it noticed the change.
-      const [certFile = '', keyFile = ''] = ['other.pem', 'other.key'].map((name) => join(mirror.folder, name))
+      const [certFile = '', keyFile = ''] = ['other.pem', 'other.key'].map((name) => join(mirror.directory, name))
       const { cert, key } = await (await createTestAuthority()).issue(['localhost', '127.0.0.1', '::1'])
       await writeFile(certFile, cert)
       await writeFile(keyFile, key, { mode: 0o600 })
       const set = [`listen.tls.certFile=${certFile}`, `listen.tls.keyFile=${keyFile}`]
       const findings = await examineRunning(undefined, { set })
-      expect(findings.about('problem served certificate')).toMatch(
+      expect(findings.linesStartingWith('problem served certificate')).toMatch(
         /uses a different certificate from .*other\.pem.*restart it/,
       )
     })
@@ -159,13 +164,15 @@ describe('doctor on a healthy mirror', () => {
       await writeFile(file, 'another-token')
       const findings = await examineRunning()
       await writeFile(file, original)
-      expect(findings.about('problem admin API')).toMatch(/does not accept the token of .*admin-token.*restart it/)
+      expect(findings.linesStartingWith('problem admin API')).toMatch(
+        /does not accept the token of .*admin-token.*restart it/,
+      )
       expect(findings.lines.join()).not.toContain('another-token')
     })
 
     test('advises a restart if the configured port has changed since the start', async () => {
       const findings = await examineRunning(undefined, { set: [`listen.port=${await freePort()}`] })
-      expect(findings.about('problem listener')).toMatch(
+      expect(findings.linesStartingWith('problem listener')).toMatch(
         /the mirror is running, but .*ECONNREFUSED.*restart the mirror/,
       )
     })
@@ -245,8 +252,8 @@ describe('doctor on a healthy mirror', () => {
     ])('reports a CLI configuration with %s', async (_, text, expected) => {
       const file = await writeClient(text.replaceAll('PORT', String(port)))
       const findings = await examineRunning(file, { isOffline: true })
-      expect(findings.complaints.join('\n')).toMatch(expected)
-      expect(findings.complaints.filter((line) => !line.includes('client file'))).toEqual([])
+      expect(findings.warningsAndProblems.join('\n')).toMatch(expected)
+      expect(findings.warningsAndProblems.filter((line) => !line.includes('client file'))).toEqual([])
     })
   })
 })
@@ -254,14 +261,16 @@ describe('doctor on a healthy mirror', () => {
 describe("doctor's checks of files, directories and ports", () => {
   test('warn that a shell-style $NAME in the configuration is not expanded', async () => {
     const findings = await examineWith({ hosts: { 'files.example': { token: '$TOKEN' } } })
-    expect(findings.about('warning configuration')).toMatch(/hosts\["files\.example"\]\.token: \$NAME is not expanded/)
+    expect(findings.linesStartingWith('warning configuration')).toMatch(
+      /hosts\["files\.example"\]\.token: \$NAME is not expanded/,
+    )
   })
 
   test('list every error in an invalid configuration, with its line', async () => {
     await using fixture = await createPatient(origin)
     await fixture.write('config.yaml', 'listen:\n  port: 99999\ndataDirectory: x\n')
-    const findings = await fixture.examine()
-    expect(findings.about('problem configuration')).toMatch(
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('problem configuration')).toMatch(
       /config\.yaml:2:3: listen\.port.*\n.*config\.yaml:3:1.*dataDir/,
     )
     expect(findings.lines).toHaveLength(2)
@@ -269,13 +278,13 @@ describe("doctor's checks of files, directories and ports", () => {
 
   test('report a data directory that is a file', async () => {
     const findings = await examineWith({}, (directory) => writeFile(join(directory, 'data'), ''))
-    expect(findings.about('problem data folder')).toMatch(/data is not a directory.*choose another dataDir/)
+    expect(findings.linesStartingWith('problem data folder')).toMatch(/data is not a directory.*choose another dataDir/)
   })
 
   test('report a data directory with a newer format', async () => {
     await using fixture = await createPatient(origin)
     await fixture.write('data/format', '2\n')
-    expect((await fixture.examine()).about('problem data folder')).toMatch(
+    expect((await fixture.runDoctor()).linesStartingWith('problem data folder')).toMatch(
       /format 2, and this version reads format 1.*Use the version/,
     )
   })
@@ -283,8 +292,8 @@ describe("doctor's checks of files, directories and ports", () => {
   test('report a world-readable admin token', async () => {
     await using fixture = await createPatient(origin)
     await fixture.write('data/state/admin-token', 'secret-token', 0o644)
-    const findings = await fixture.examine()
-    expect(findings.about('problem state folder')).toMatch(
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('problem state folder')).toMatch(
       /admin-token can be read by other users \(mode 0644\).*chmod 0600/,
     )
     expect(findings.lines.join()).not.toContain('secret-token')
@@ -296,14 +305,14 @@ describe("doctor's checks of files, directories and ports", () => {
     await using fixture = await createPatient(origin)
     await fixture.write('config.yaml', stringify({ listen: { port: 0 }, admin: 'off', origins }))
     await fixture.write('token', 'the-token', 0o644)
-    expect((await fixture.examine()).about('warning secret files')).toMatch(
+    expect((await fixture.runDoctor()).linesStartingWith('warning secret files')).toMatch(
       /token contains a secret.*mode 0644.*chmod 0640/,
     )
   })
 
   test('report an archives.minFree that exceeds the size of the disk', async () => {
     const findings = await examineWith({ archives: { minFree: '900TB' } })
-    expect(findings.about('problem space')).toMatch(
+    expect(findings.linesStartingWith('problem space')).toMatch(
       /minFree \(900 TB\) is more than the whole disk.*Lower archives\.minFree/,
     )
   })
@@ -314,17 +323,19 @@ describe("doctor's checks of files, directories and ports", () => {
     const { port } = other.address() as AddressInfo
     const findings = await examineWith({ listen: { port } })
     other.close()
-    expect(findings.about('problem listener')).toMatch(/another process listens there.*set listen\.port/)
+    expect(findings.linesStartingWith('problem listener')).toMatch(/another process listens there.*set listen\.port/)
   })
 
   test('report a listen address that this machine does not have', async () => {
     const findings = await examineWith({ listen: { host: '192.0.2.1', port: await freePort() } })
-    expect(findings.about('problem listener')).toMatch(/no such address.*Set listen\.host/)
+    expect(findings.linesStartingWith('problem listener')).toMatch(/no such address.*Set listen\.host/)
   })
 
   test('report an admin socket in a directory that other users can write to', async () => {
     const findings = await examineWith({ admin: { listen: { socket: '/tmp/terramirror.sock' } } })
-    expect(findings.about('problem admin API')).toMatch(/other users can write to \/tmp.*Use a subdirectory/)
+    expect(findings.linesStartingWith('problem admin API')).toMatch(
+      /other users can write to \/tmp.*Use a subdirectory/,
+    )
   })
 
   test.each([
@@ -341,7 +352,7 @@ describe("doctor's checks of files, directories and ports", () => {
   ])('report the data directory lock %s', async (_, holder, expected) => {
     await using fixture = await createPatient(origin)
     await fixture.write('data/lock', JSON.stringify({ ...holder, since: '2026-01-01T00:00:00Z', token: 'x' }))
-    expect((await fixture.examine()).lines.join('\n')).toMatch(expected)
+    expect((await fixture.runDoctor()).lines.join('\n')).toMatch(expected)
   })
 })
 
@@ -353,15 +364,15 @@ describe("doctor's origin checks", () => {
 
   test('report a clock that is an hour ahead of the origins', async () => {
     await using fixture = await createPatient(origin)
-    const findings = await fixture.examine({ now: () => new Date(Date.now() + 3_600_000) })
-    expect(findings.about('problem clock')).toMatch(/36\d\d s ahead of the origins.*Set the clock \(NTP\)/)
+    const findings = await fixture.runDoctor({ now: () => new Date(Date.now() + 3_600_000) })
+    expect(findings.linesStartingWith('problem clock')).toMatch(/36\d\d s ahead of the origins.*Set the clock \(NTP\)/)
   })
 
   test("report a clock that is behind the mirror's file times when offline", async () => {
     await using fixture = await createPatient(origin)
     await fixture.write('data/format', '1\n')
-    const findings = await fixture.examine({ isOffline: true, now: () => new Date(Date.now() - 3_600_000) })
-    expect(findings.about('problem clock')).toMatch(/format was written at .*Set the clock \(NTP\)/)
+    const findings = await fixture.runDoctor({ isOffline: true, now: () => new Date(Date.now() - 3_600_000) })
+    expect(findings.linesStartingWith('problem clock')).toMatch(/format was written at .*Set the clock \(NTP\)/)
   })
 
   test('report an origin whose name cannot be resolved', async () => {
@@ -369,21 +380,21 @@ describe("doctor's origin checks", () => {
       origins: { 'registry.nowhere.invalid': {} },
       defaultOrigin: 'registry.nowhere.invalid',
     })
-    expect(findings.about('problem origin')).toMatch(
+    expect(findings.linesStartingWith('problem origin')).toMatch(
       /the name registry\.nowhere\.invalid cannot be resolved.*DNS server/,
     )
   })
 
   test('report an origin that refuses connections', async () => {
     const findings = await examineWith(at({ address: `127.0.0.1:${await freePort()}` }))
-    expect(findings.about('problem origin')).toMatch(
+    expect(findings.linesStartingWith('problem origin')).toMatch(
       /does not accept a connection: ECONNREFUSED.*address, and that the registry runs/,
     )
   })
 
   test('report an origin whose name resolves to a private address', async () => {
     const findings = await examineWith({ origins: { 'localhost:8443': {} }, defaultOrigin: 'localhost:8443' })
-    expect(findings.about('problem origin')).toMatch(
+    expect(findings.linesStartingWith('problem origin')).toMatch(
       /refuses to connect: .*not a public address.*allowPrivateAddresses/,
     )
   })
@@ -392,20 +403,20 @@ describe("doctor's origin checks", () => {
     await using fixture = await createPatient(origin)
     const other = await createTestAuthority()
     await fixture.write('origin-ca.pem', other.caPem)
-    const findings = await fixture.examine()
-    expect(findings.about('problem origin')).toMatch(
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('problem origin')).toMatch(
       /issued by CN=Test authority.*this machine does not trust.*TLS-inspecting proxy.*upstream\.caFile/,
     )
   })
 
   test("report an origin's caFile that cannot be read", async () => {
     const findings = await examineWith(at({ caFile: './none.pem' }))
-    expect(findings.about('problem origin')).toMatch(/none\.pem cannot be read \(ENOENT\).*caFile/)
+    expect(findings.linesStartingWith('problem origin')).toMatch(/none\.pem cannot be read \(ENOENT\).*caFile/)
   })
 
   test('report an origin whose certificate is for another name', async () => {
     const findings = await examineWith(at({}, 'elsewhere.example.test'))
-    expect(findings.about('problem origin')).toMatch(/its certificate is for other names.*right host/)
+    expect(findings.linesStartingWith('problem origin')).toMatch(/its certificate is for other names.*right host/)
   })
 
   test('report that the origin rejects the token, without printing the token', async () => {
@@ -414,8 +425,8 @@ describe("doctor's origin checks", () => {
     await using fixture = await createPatient(guarded, {
       origins: { [HOST]: { address: guarded.address, caFile: './origin-ca.pem', token: 'wrong-secret' } },
     })
-    const findings = await fixture.examine()
-    expect(findings.about('problem origin')).toMatch(
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('problem origin')).toMatch(
       /status 401.*Set the right token at origins\["registry\.example\.test"\]\.token/,
     )
     expect(findings.lines.join()).not.toContain('wrong-secret')
@@ -424,12 +435,14 @@ describe("doctor's origin checks", () => {
   test('report an origin that returns a sign-in page for service discovery', async () => {
     origin.fault({ kind: 'discovery' }, { status: 200, body: '<html>', contentType: 'text/html' })
     const findings = await examineWith({})
-    expect(findings.about('problem origin')).toMatch(/media type is text\/html.*sign-in page or a web filter/)
+    expect(findings.linesStartingWith('problem origin')).toMatch(
+      /media type is text\/html.*sign-in page or a web filter/,
+    )
   })
 
   test('report a host that is not a registry', async () => {
     origin.fault({ kind: 'discovery' }, { status: 404 })
-    expect((await examineWith({})).about('problem origin')).toMatch(
+    expect((await examineWith({})).linesStartingWith('problem origin')).toMatch(
       /offers no Terraform services.*Check that registry\.example\.test is the host/,
     )
   })
@@ -437,16 +450,18 @@ describe("doctor's origin checks", () => {
   test('report a release signed by a key that the registry does not list', async () => {
     await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
     await using fixture = await createPatient(origin)
-    const findings = await fixture.examine({ providers: [`${HOST}/acme/forged`] })
-    expect(findings.about('ok origin registry.example.test: versions')).toContain('1.0.0')
-    expect(findings.about(`problem origin ${HOST}: download and signature`)).toMatch(/signature.*tell the publisher/i)
+    const findings = await fixture.runDoctor({ providers: [`${HOST}/acme/forged`] })
+    expect(findings.linesStartingWith('ok origin registry.example.test: versions')).toContain('1.0.0')
+    expect(findings.linesStartingWith(`problem origin ${HOST}: download and signature`)).toMatch(
+      /signature.*tell the publisher/i,
+    )
   })
 
   test('report an unsigned release if signatures are required', async () => {
     await origin.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
     await using fixture = await createPatient(origin)
-    const findings = await fixture.examine({ providers: [`${HOST}/acme/unsigned`] })
-    expect(findings.about('problem origin')).toMatch(/signatures: whenListed/)
+    const findings = await fixture.runDoctor({ providers: [`${HOST}/acme/unsigned`] })
+    expect(findings.linesStartingWith('problem origin')).toMatch(/signatures: whenListed/)
   })
 
   test('still succeed for the other origins when one origin hangs', async () => {
@@ -457,10 +472,10 @@ describe("doctor's origin checks", () => {
       origins: { [HOST]: { address: origin.address, caFile: './origin-ca.pem' }, 'silent.example.test': silentCa },
     })
     await fixture.write('silent-ca.pem', silent.caPem)
-    const findings = await fixture.examine({ timeoutMs: 12_000 })
-    expect(findings.about(`ok origin ${HOST}: download and signature`)).not.toBe('')
-    expect(findings.about('problem origin silent.example.test')).not.toBe('')
-    expect(findings.about(`problem origin ${HOST}`)).toBe('')
+    const findings = await fixture.runDoctor({ timeoutMs: 12_000 })
+    expect(findings.linesStartingWith(`ok origin ${HOST}: download and signature`)).not.toBe('')
+    expect(findings.linesStartingWith('problem origin silent.example.test')).not.toBe('')
+    expect(findings.linesStartingWith(`problem origin ${HOST}`)).toBe('')
   })
 
   test.each([
@@ -471,7 +486,7 @@ describe("doctor's origin checks", () => {
     proxy.status = status
     const upstream = { proxy: `http://user:proxy-secret@127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
-    expect(findings.about('problem origin')).toMatch(expected)
+    expect(findings.linesStartingWith('problem origin')).toMatch(expected)
     expect(findings.lines.join()).not.toContain('proxy-secret')
   })
 
@@ -479,32 +494,32 @@ describe("doctor's origin checks", () => {
     await using proxy = await startProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('ok origin')).toContain('through the proxy 127.0.0.1')
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('ok origin')).toContain('through the proxy 127.0.0.1')
   })
 
   test('report a proxy that is not running', async () => {
     const upstream = { proxy: `http://127.0.0.1:${await freePort()}` }
     const findings = await examineWith({ origins: { [HOST]: { caFile: './origin-ca.pem' } }, upstream })
-    expect(findings.about('problem proxy')).toMatch(
+    expect(findings.linesStartingWith('problem proxy')).toMatch(
       /does not accept a connection: ECONNREFUSED.*that the proxy is running/,
     )
-    expect(findings.about('problem origin')).toContain('not reached through the proxy')
+    expect(findings.linesStartingWith('problem origin')).toContain('not reached through the proxy')
   })
 
   test('contact neither origins nor the proxy of a sealed mirror', async () => {
     await using proxy = await startProxy(origin.port)
     const upstream = { proxy: `http://127.0.0.1:${proxy.port}` }
     const findings = await examineWith({ mode: 'sealed', upstream })
-    expect(findings.complaints).toEqual([])
-    expect(findings.about('skipped proxy')).toContain('sealed')
-    expect([origin.connections, proxy.asked]).toEqual([0, []])
+    expect(findings.warningsAndProblems).toEqual([])
+    expect(findings.linesStartingWith('skipped proxy')).toContain('sealed')
+    expect([origin.connections, proxy.requests]).toEqual([0, []])
   })
 
   test('contact no origin with --offline', async () => {
     await using fixture = await createPatient(origin)
-    const findings = await fixture.examine({ isOffline: true })
-    expect(findings.complaints).toEqual([])
+    const findings = await fixture.runDoctor({ isOffline: true })
+    expect(findings.warningsAndProblems).toEqual([])
     expect(origin.connections).toBe(0)
   })
 })
@@ -519,7 +534,7 @@ test('doctor reports all problems in one run', async () => {
   await fixture.write('data/format', '7')
   await fixture.write('data/state/admin-token', 'x', 0o666)
   const clientFile = await fixture.write('tofurc', 'plugin_cache_dir = "/nowhere"\n')
-  const findings = await fixture.examine({ clientFile, now: () => new Date(Date.now() - 3_600_000) })
+  const findings = await fixture.runDoctor({ clientFile, now: () => new Date(Date.now() - 3_600_000) })
   const broken = [
     'data folder',
     'state folder',
@@ -530,14 +545,14 @@ test('doctor reports all problems in one run', async () => {
     'base URL',
     'client file',
   ]
-  for (const name of broken) expect(findings.about(`problem ${name}`), name).not.toBe('')
+  for (const name of broken) expect(findings.linesStartingWith(`problem ${name}`), name).not.toBe('')
 })
 
 describe('the doctor command', () => {
   test('exits with 1 on a problem, and prints the problem and its remedy on one line', async () => {
     await using fixture = await createPatient(origin)
     await fixture.write('data/format', '7')
-    const run = await runCommand(['doctor', '--config', join(fixture.folder, 'config.yaml'), '--offline'])
+    const run = await runCommand(['doctor', '--config', join(fixture.directory, 'config.yaml'), '--offline'])
     expect(run.code).toBe(1)
     expect(run.stdout).toMatch(/^WRONG {4}data folder: .*format 7.*Use the version/m)
     expect(run.stdout).toMatch(/1 wrong, 0 warnings\n$/)

@@ -63,7 +63,9 @@ test('doctor accepts the flags of exec, which override the environment variables
   await writeFile(file, TOKEN)
   const env = { TERRAMIRROR_URL: 'https://localhost:1/', TERRAMIRROR_TOKEN: 'wrong' }
   const findings = await doctor(env, '--mirror', mirror.url, '--ca-fingerprint', fingerprint256, '--token-file', file)
-  expect(findings.about('ok')).toMatch(/from --mirror.*\n.*the given fingerprint\n.*comes from .*\/token\n.*token red/)
+  expect(findings.linesStartingWith('ok')).toMatch(
+    /from --mirror.*\n.*the given fingerprint\n.*comes from .*\/token\n.*token red/,
+  )
 })
 
 test('doctor reports the cause of each failure that would stop exec, without printing secrets', async () => {
@@ -79,8 +81,10 @@ test('doctor reports the cause of each failure that would stop exec, without pri
     [{ TERRAMIRROR_URL: mirror.adminUrl, TERRAMIRROR_TOKEN: adminToken }, "the mirror's admin port"],
   ]
   for (const [env, cause] of cases)
-    expect((await doctor({ ...working, ...env })).complaints).toEqual([expect.stringContaining(cause)])
-  expect((await doctor({}, '--base-url', mirror.adminUrl)).about('problem')).toContain("the mirror's admin port")
+    expect((await doctor({ ...working, ...env })).warningsAndProblems).toEqual([expect.stringContaining(cause)])
+  expect((await doctor({}, '--base-url', mirror.adminUrl)).linesStartingWith('problem')).toContain(
+    "the mirror's admin port",
+  )
 })
 
 test('login explains the mistake when it is given the admin port', async () => {
@@ -98,14 +102,16 @@ test('doctor warns about a token that the mirror ignores', async () => {
   await using open = await startMirror({ origin, config })
   const env = { TERRAMIRROR_URL: open.url, TERRAMIRROR_CA_FILE: join(open.dataDir, 'trust', 'ca.pem') }
   const findings = await doctor({ ...env, TERRAMIRROR_TOKEN: tokenOf('unknown') })
-  expect(findings.complaints).toEqual([expect.stringMatching(/^warning credentials: .*matches no identity or token/)])
-  expect(findings.about('ok caller')).toContain('an anonymous client')
+  expect(findings.warningsAndProblems).toEqual([
+    expect.stringMatching(/^warning credentials: .*matches no identity or token/),
+  ])
+  expect(findings.linesStartingWith('ok caller')).toContain('an anonymous client')
 })
 
 test('doctor reports the built-in mirror without starting it, and still checks the server defaults', async () => {
   const findings = await doctor({})
-  expect(findings.about('skipped mirror')).toContain('exec would use the built-in mirror')
-  expect(findings.about('ok data folder')).toContain('does not exist yet')
+  expect(findings.linesStartingWith('skipped mirror')).toContain('exec would use the built-in mirror')
+  expect(findings.linesStartingWith('ok data folder')).toContain('does not exist yet')
   expect((await doctor(working, '--local')).lines.slice(1)).toEqual([expect.stringContaining('the built-in mirror')])
   expect(await readdir(laptop)).toEqual([])
 })

@@ -9,10 +9,10 @@ import type { TestOrigin } from '../fixtures/origin/origin.ts'
 
 /** A directory with the configuration of a mirror, which may or may not be running. */
 export interface Patient extends AsyncDisposable {
-  readonly folder: string
+  readonly directory: string
   /** Writes a file in the directory, and returns its path. */
   write(name: string, text: string, mode?: number): Promise<string>
-  examine(options?: Partial<ExaminationOptions>): Promise<Findings>
+  runDoctor(options?: Partial<ExaminationOptions>): Promise<Findings>
 }
 
 /** Findings as lines: `problem data folder: TEXT REMEDY`. */
@@ -24,7 +24,7 @@ export class Findings {
   }
 
   /** The matching lines, joined with line feeds. */
-  about(start: string): string {
+  linesStartingWith(start: string): string {
     return this.lines.filter((line) => line.startsWith(start)).join('\n')
   }
 
@@ -32,7 +32,7 @@ export class Findings {
     return this.all.map(({ check, verdict, text, remedy }) => `${verdict} ${check}: ${text} ${remedy ?? ''}`.trim())
   }
 
-  get complaints(): string[] {
+  get warningsAndProblems(): string[] {
     return this.lines.filter((line) => /^(problem|warning)/.test(line))
   }
 }
@@ -60,9 +60,9 @@ export async function createPatient(origin: TestOrigin, overrides: More = {}): P
   }
   await write('config.yaml', stringify({ ...base, ...overrides }))
   return {
-    folder: directory,
+    directory,
     write,
-    async examine(options) {
+    async runDoctor(options) {
       const usual = { file: join(directory, 'config.yaml'), set: [], cwd: directory, env: {}, isOffline: false }
       return new Findings(await examine({ ...usual, providers: [`${host}/acme/widget`], ...options }))
     },

@@ -25,7 +25,7 @@ async function startApi() {
       expect(waiting[0]?.req.url).toContain(expected)
       return waiting.shift() as ServerResponse
     },
-    async answer(expected: string, status: number, ...lines: object[]): Promise<void> {
+    async respond(expected: string, status: number, ...lines: object[]): Promise<void> {
       const response = await this.next(expected)
       response.writeHead(status).end(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
     },
@@ -43,19 +43,19 @@ test('a Kubernetes reflector lists in pages, resumes from a bookmark, and relist
   await using api = await startApi()
   using reflector = new Reflector({ path: '/things' }, api)
   const keys = () => [...(reflector.objects?.keys() ?? [])]
-  await api.answer('limit=', 200, page('a', 'more'))
-  await api.answer('continue=more', 200, page('b'))
-  await api.answer(
+  await api.respond('limit=', 200, page('a', 'more'))
+  await api.respond('continue=more', 200, page('b'))
+  await api.respond(
     'resourceVersion=5',
     200,
     { type: 'ADDED', object: item('c', '6') },
     { type: 'DELETED', object: item('b', '7') },
     { type: 'BOOKMARK', object: item('', '90') },
   )
-  await api.answer('resourceVersion=90', 200, { type: 'ERROR', object: { code: 410 } })
-  await api.answer('limit=', 500)
+  await api.respond('resourceVersion=90', 200, { type: 'ERROR', object: { code: 410 } })
+  await api.respond('limit=', 500)
   expect(keys()).toEqual(['/a', '/c'])
-  await api.answer('limit=', 200, page('d'))
+  await api.respond('limit=', 200, page('d'))
   await expect.poll(keys).toEqual(['/d'])
 })
 
@@ -64,7 +64,7 @@ test('a Kubernetes list that is denied with 403 is never treated as empty', asyn
   using watches = new Watches(api)
   const read = () => watches.read(async (reader) => reader.list({ path: '/things' }))
   await read()
-  await api.answer('limit=', 403)
+  await api.respond('limit=', 403)
   await api.next('limit=')
   expect(await read()).toBeUndefined()
 })
@@ -74,8 +74,8 @@ test('a watched Secret stays cached through a brief 403, and its watch stops whe
   using watches = new Watches(api)
   const find = async (reader: WatchReader) => reader.find({ path: '/secrets', name: 'a' })
   expect(await watches.read(find)).toBeUndefined()
-  await api.answer('fieldSelector=metadata.name%3Da', 200, page('a'))
-  await api.answer('watch=true', 403)
+  await api.respond('fieldSelector=metadata.name%3Da', 200, page('a'))
+  await api.respond('watch=true', 403)
   const list = await api.next('limit=')
   expect((await watches.read(find))?.result).toEqual(item('a'))
   list.end(JSON.stringify(page('a')))
@@ -91,9 +91,9 @@ test('an identical Kubernetes write is retried only after a backoff', async () =
     writer.replace([{ id: 'a', method: 'PATCH', path: '/a', body: { resourceVersion } }])
   const start = performance.now()
   want('1')
-  await api.answer('/a', 500)
+  await api.respond('/a', 500)
   want('2')
-  await api.answer('/a', 200, {})
+  await api.respond('/a', 200, {})
   expect(performance.now() - start).toBeGreaterThan(900)
 })
 
@@ -103,7 +103,7 @@ test.each([
 ])('a Kubernetes reflector honors the retry delay from %s', async (_, status, headers, body) => {
   await using api = await startApi()
   using _reflector = new Reflector({ path: '/things' }, api)
-  await api.answer('limit=', 200, page('a'))
+  await api.respond('limit=', 200, page('a'))
   const watch = await api.next('watch=true')
   const start = performance.now()
   watch.writeHead(status, headers).end(`${JSON.stringify(body)}\n`)

@@ -24,11 +24,11 @@ export const TOKEN = 'stand-in-token'
 
 /** Responds like the admin API, with the routes that a test registers. Other requests get 404. */
 export class AdminRoutes {
-  readonly seen: SeenRequest[] = []
+  readonly requests: SeenRequest[] = []
   readonly #routes = new Map<string, Handler>()
 
   /** Registers a fixed response for a route such as `GET packages`. The body must match the schema. */
-  answer<Schema extends z.ZodType>(route: string, schema: Schema, body: z.input<Schema>, status = 200): void {
+  respondWith<Schema extends z.ZodType>(route: string, schema: Schema, body: z.input<Schema>, status = 200): void {
     const document = schema.parse(body)
     this.route(route, () => ({ status, body: document }))
   }
@@ -42,7 +42,7 @@ export class AdminRoutes {
     const seen = await readRequest(request)
     if (request.headers.get('authorization') !== `Bearer ${TOKEN}`) return errorResponse(401, 'UNAUTHORIZED')
     if (seen === undefined) return errorResponse(404, 'ROUTE_NOT_FOUND')
-    this.seen.push(seen)
+    this.requests.push(seen)
     const handler = this.#routes.get(`${seen.method} ${seen.path}`)
     if (handler === undefined) return errorResponse(404, 'ROUTE_NOT_FOUND')
     const result = handler(seen)

@@ -23,7 +23,7 @@ export interface StandInOptions {
  * tests use `MockedAdminApi`.
  */
 export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
-  readonly folder: string
+  readonly directory: string
   readonly url: string
   /** The CA that issued its certificate. */
   readonly caFile: string
@@ -32,7 +32,7 @@ export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
 
   private constructor(directory: string, server: Server, url: string) {
     super()
-    this.folder = directory
+    this.directory = directory
     this.#server = server
     this.url = url
     this.caFile = join(directory, 'ca.pem')
@@ -65,6 +65,6 @@ export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#server.close()
     this.#server.closeAllConnections()
-    await rm(this.folder, { recursive: true, force: true })
+    await rm(this.directory, { recursive: true, force: true })
   }
 }

@@ -40,10 +40,10 @@ test('show and purge filter by version and platform themselves if an older mirro
   const shown = await run('show', 'hashicorp/aws', '5.2.0', 'linux_amd64', '--json')
   expect(JSON.parse(shown.stdout).items).toMatchObject([{ version: '5.2.0', platform: 'linux_amd64' }])
   const path = 'packages/registry.terraform.io/hashicorp/aws/5.1.0'
-  api.answer(`DELETE ${path}`, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
+  api.respondWith(`DELETE ${path}`, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
   expect((await run('purge', 'hashicorp/aws', '5.1.0', '--yes')).code).toBe(0)
   expect((await run('purge', 'hashicorp/aws', '5.3.0', '--yes')).stderr).toContain('nothing is cached')
-  expect(api.seen.filter(({ method }) => method === 'DELETE')).toMatchObject([{ path }])
+  expect(api.requests.filter(({ method }) => method === 'DELETE')).toMatchObject([{ path }])
 })
 
 test('an option that an older mirror lacks is reported as "too old", not as a usage error', async () => {
@@ -82,7 +82,7 @@ test('warm flags -var arguments in its request, so that an older mirror cannot i
   await using tempDir = await makeTempFolder()
   await writeFile(join(tempDir.path, 'main.tf'), '')
   await run('warm', tempDir.path, '--env', 'TF_CLI_ARGS=-var a=1')
-  expect(api.seen).toMatchObject([{ body: { checkout: { hasArguments: true } } }])
+  expect(api.requests).toMatchObject([{ body: { checkout: { hasArguments: true } } }])
 })
 
 test('import does not let an older mirror silently ignore a signature', async () => {

@@ -44,7 +44,7 @@ async function shell(line: string): Promise<{ code: number; stdout: string; stde
 
 describe('standard output', () => {
   test.each(['', '--json'])('"list --all %s | head" exits with 0 when the pipe closes early', async (json) => {
-    const file = join(api.folder, 'code')
+    const file = join(api.directory, 'code')
     const { stdout, stderr } = await shell(`(terramirror list --all ${json} $options; echo $? > ${file}) | head -n 2`)
     expect(stdout.split('\n')).toHaveLength(3)
     expect([stderr, await readFile(file, 'utf8')]).toEqual(['', '0\n'])
@@ -87,7 +87,7 @@ describe('the exit code', () => {
 
 test('SIGTERM cancels the running job, and reports that without escape sequences', async () => {
   let isCancelled = false
-  api.answer('POST warm', WarmStarted, job(), 202)
+  api.respondWith('POST warm', WarmStarted, job(), 202)
   api.route('GET jobs/job-1/events', async function* () {
     while (!isCancelled) {
       yield { event: 'job' as const, data: job() }
@@ -95,14 +95,14 @@ test('SIGTERM cancels the running job, and reports that without escape sequences
     }
     yield { event: 'job' as const, data: finishedJob({ done: 1 }, { state: 'cancelled' }) }
   })
-  api.answer('GET jobs/job-1', JobWithItems, { ...finishedJob({}), items: [], next: null })
+  api.respondWith('GET jobs/job-1', JobWithItems, { ...finishedJob({}), items: [], next: null })
   api.route('DELETE jobs/job-1', () => {
     isCancelled = true
     return { body: Job.parse(job()) }
   })
   const child = spawn(NODE, [MAIN, 'warm', 'hashicorp/aws', ...api.options], { env: PROCESS_ENV })
   const output = Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
-  await expect.poll(() => api.seen.some(({ path }) => path === 'jobs/job-1/events')).toBe(true)
+  await expect.poll(() => api.requests.some(({ path }) => path === 'jobs/job-1/events')).toBe(true)
   child.kill('SIGTERM')
   const [stdout, stderr, [code]] = await output
   expect([code, stdout]).toEqual([130, expect.stringContaining('warm cancelled')])

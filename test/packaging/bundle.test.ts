@@ -92,7 +92,7 @@ describe('the bundled program', () => {
   test('restarts without loading the code that only a first start, origin request or signature needs', async () => {
     const mirrorDirectory = join(directory, 'lean')
     await mkdir(mirrorDirectory)
-    const start = () => spawnMirror({ origin, folder: mirrorDirectory, program: [process.execPath, main] })
+    const start = () => spawnMirror({ origin, directory: mirrorDirectory, program: [process.execPath, main] })
     await using first = await start()
     const { caPem } = first
     await first.kill()
@@ -107,7 +107,7 @@ describe('the bundled program', () => {
     for (const name of needless) await rename(join(directory, 'program', name), join(directory, name.replace('/', '-')))
     try {
       await using again = await start()
-      expect((await again.ask('/readyz')).status).toBe(200)
+      expect((await again.request('/readyz')).status).toBe(200)
       expect(again.caPem).toBe(caPem)
     } finally {
       for (const name of needless)
@@ -121,7 +121,7 @@ describe('the bundled program', () => {
     const [program, old] = [join(directory, 'program'), join(directory, 'old')]
     await rename(program, old)
     try {
-      expect(await mirror.ask('/readyz')).toMatchObject({ status: 503 })
+      expect(await mirror.request('/readyz')).toMatchObject({ status: 503 })
       expect((await mirror.archive('acme/late', '1.0.0', 'linux_amd64')).status).toBe(200)
       await expect.poll(() => mirror.logText).toContain('PROGRAM_MISSING')
       await mkdir(join(program, 'dist'), { recursive: true })
@@ -136,7 +136,7 @@ describe('the bundled program', () => {
       await rm(program, { recursive: true, force: true })
       await rename(old, program)
     }
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
     const hashes = async () => (await mirror.version('acme/late', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes).toEqual([`zh:${sha256}`, expect.stringMatching(/^h1:/)])
   })
@@ -246,7 +246,7 @@ describe('healthcheck', () => {
         program: [process.execPath, main],
       })
       const { port } = new URL(mirror.url)
-      const config = join(mirror.folder, 'config.yaml')
+      const config = join(mirror.directory, 'config.yaml')
       expect(await check(config, '--set', `listen.port=${port}`), JSON.stringify(tls)).toEqual({ code: 0, stderr: '' })
       await mirror.kill()
       expect(await check(config, '--set', `listen.port=${port}`)).toEqual({
@@ -258,8 +258,8 @@ describe('healthcheck', () => {
 
   test.runIf(runsAsRoot())('any local user can run healthcheck, but needs the token for admin commands', async () => {
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
-    await chmod(mirror.folder, 0o755)
-    const config = ['--config', join(mirror.folder, 'config.yaml')]
+    await chmod(mirror.directory, 0o755)
+    const config = ['--config', join(mirror.directory, 'config.yaml')]
     const token = (await readFile(join(mirror.dataDir, 'state/admin-token'), 'utf8')).trim()
     const as = { uid: STRANGER, gid: STRANGER, cwd: '/' }
     const { port } = new URL(mirror.url)
@@ -279,7 +279,7 @@ describe('healthcheck', () => {
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
     await using other = await spawnMirror({ origin, program: [process.execPath, main] })
     const { port } = new URL(other.url)
-    const { code, stderr } = await check(join(mirror.folder, 'config.yaml'), '--set', `listen.port=${port}`)
+    const { code, stderr } = await check(join(mirror.directory, 'config.yaml'), '--set', `listen.port=${port}`)
     expect({ code, stderr }).toEqual({ code: 1, stderr: expect.stringContaining('does not respond: ') })
   })
 })

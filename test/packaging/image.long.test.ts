@@ -108,11 +108,11 @@ describe.runIf(canBuild)('the container image', () => {
     const volume = await makeVolume('foreign')
     const command = image.command.filter((word) => word !== 'serve')
     const program = ['unshare', '--mount', ...inside(`${STRANGER}:0`, volume, volume, command)] as [string, ...string[]]
-    await using mirror = await spawnMirror({ origin, folder: volume, program })
+    await using mirror = await spawnMirror({ origin, directory: volume, program })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes, { timeout: MINUTE }).toEqual([expect.any(String), expect.stringMatching(/^h1:/)])
-    const script = (await mirror.ask('/install.sh')).body.toString()
+    const script = (await mirror.request('/install.sh')).body.toString()
     expect(script.match(/_sha256='[0-9a-f]{64}'/g)).toHaveLength(3)
   })
 })

@@ -145,7 +145,7 @@ describe.runIf(canIsolate)('the application in a container-like environment', ()
     const isolated = ['unshare', '--mount', 'sh', '-c', script, 'sh', volume] as const
     await using mirror = await spawnMirror({
       origin,
-      folder: volume,
+      directory: volume,
       program: [...isolated, ...asStranger([process.execPath, main])],
     })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)

@@ -106,7 +106,7 @@ describe.runIf(hasPrograms('script')).each(SOURCES)('npm install from $source', 
         expect(code, output).toBe(0)
         expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
       }
-      expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
+      expect((await mirror.request('/install/terramirror.tgz')).status).toBe(200)
       const ended = once(mirror.child, 'exit')
       mirror.child.kill('SIGTERM')
       expect(await ended).toEqual([0, null])

@@ -77,7 +77,7 @@ describe(`the package for linux-${process.arch}`, () => {
 
   beforeAll(async () => {
     const architecture = process.arch as Architecture
-    const file = await writePackage({ architecture, folder: join(directory, 'out'), time: TIME, level: 1 })
+    const file = await writePackage({ architecture, directory: join(directory, 'out'), time: TIME, level: 1 })
     expect(basename(file)).toMatch(/^terramirror-\d+\.\d+\.\d+-linux-(x64|arm64)\.tar\.gz$/)
     await run('tar', ['-xzf', file, '-C', directory])
     root = join(directory, basename(file, '.tar.gz'))
@@ -125,12 +125,12 @@ describe(`the package for linux-${process.arch}`, () => {
     await symlink('absolute', join(directory, 'links/relative'))
     const link = join(directory, 'links/relative')
     await using mirror = await spawnMirror({ origin, program: readOnly(root, ['env', '-i', link]) })
-    expect((await mirror.ask('/healthz')).json()).toEqual({ status: 'ok' })
+    expect((await mirror.request('/healthz')).json()).toEqual({ status: 'ok' })
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect(archive.status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes).toEqual([`zh:${sha256}`, expect.stringMatching(/^h1:/)])
-    expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
+    expect((await mirror.request('/install/terramirror.tgz')).status).toBe(200)
     const exited = once(mirror.child, 'exit')
     mirror.child.kill('SIGTERM')
     expect(await exited).toEqual([0, null])

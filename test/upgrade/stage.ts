@@ -59,14 +59,14 @@ export async function runWithBoth(script: Script, builds: Builds): Promise<[Outc
 }
 
 async function runScript(script: Script, program: string, setup: SharedSetup): Promise<Outcome> {
-  const { origin, folder } = setup.stage
+  const { origin, directory } = setup.stage
   await using proxy = await startProxy(origin.port)
   await using laptop = await Laptop.create()
   await reachOrigin(laptop, origin, proxy)
   await installTools(laptop, program, setup)
   const server = script.keepsMirror ? setup.builds.previous : program
   await using _mirror = script.mirror && (await startTeamMirror(laptop, server, script.mirror, setup))
-  const cwd = join(folder.path, 'src', 'my checkout')
+  const cwd = join(directory.path, 'src', 'my checkout')
   await rm(cwd, { recursive: true, force: true })
   await write(cwd, script.files ?? {})
   // A script changes this repository, so each run needs its own.
@@ -82,7 +82,7 @@ async function runScript(script: Script, program: string, setup: SharedSetup): P
       .filter(([key]) => !TIMING_DEPENDENT_REQUESTS.test(key))
       .map(([key, count]) => [key, /^archive |\.zip$/.test(key) ? `${count} downloads` : 'requested']),
     ...setup.site.requests.splice(0).map((path) => [path, 'requested']),
-    ...proxy.asked.map((request) => [request, 'bypasses the mirror']),
+    ...proxy.requests.map((request) => [request, 'bypasses the mirror']),
   ]
   return { steps, files: await listFiles(cwd), requests: Object.fromEntries(requests) }
 }
@@ -115,11 +115,11 @@ async function startTeamMirror(laptop: Laptop, program: string, config: object, 
   const env = { ...NO_PUBLIC_ROOTS, NODE_COMPILE_CACHE: laptop.env.NODE_COMPILE_CACHE }
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
   const mirror = await spawnMirror({ ...options, program: ['env', ...variables, process.execPath, program] })
-  await laptop.use(mirror)
+  await laptop.useMirror(mirror)
   Object.assign(laptop.env, {
     ADMIN: mirror.adminUrl,
     TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror),
-    CONFIG: join(mirror.folder, 'config.yaml'),
+    CONFIG: join(mirror.directory, 'config.yaml'),
   })
   return mirror
 }

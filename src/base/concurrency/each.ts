@@ -1,5 +1,5 @@
 export interface EachOptions {
-  readonly atOnce: number
+  readonly concurrency: number
   /** Starts no further item once it aborts. */
   readonly signal: AbortSignal
   /** Awaited before each item. */
@@ -12,7 +12,7 @@ export interface EachOptions {
  */
 export async function each<T>(
   items: Iterable<T> | AsyncIterable<T>,
-  { atOnce, signal, before = async () => undefined }: EachOptions,
+  { concurrency, signal, before = async () => undefined }: EachOptions,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const source = iterate(items)
@@ -26,7 +26,7 @@ export async function each<T>(
       await work(next.value)
     }
   }
-  await Promise.all(Array.from({ length: atOnce }, () => worker().catch((error: unknown) => failures.push(error))))
+  await Promise.all(Array.from({ length: concurrency }, () => worker().catch((error: unknown) => failures.push(error))))
   await source.return()
   signal.throwIfAborted()
   if (failures.length > 0) throw failures[0]

@@ -18,7 +18,7 @@ export interface Refresh<T> {
   /** Fetches and stores a new value. Any MirrorError counts as an outage. */
   readonly fetch: (abandoned: AbortSignal) => Promise<T>
   /** Fires when the caller no longer needs the value. See `SingleFlight.run`. */
-  readonly leaving: AbortSignal | undefined
+  readonly cancelSignal: AbortSignal | undefined
   /** Ends the caller's wait with `timeoutError`. The refresh continues. */
   readonly deadline: AbortSignal
   readonly timeoutError: () => MirrorError
@@ -82,7 +82,7 @@ export class Revalidator<T> {
   }
 
   /** Why the last refresh failed, if none has succeeded since. */
-  failureOf(key: string): { readonly at: number; readonly error: MirrorError } | undefined {
+  getLastFailure(key: string): { readonly at: number; readonly error: MirrorError } | undefined {
     return this.#failures.peek(key)
   }
 
@@ -91,7 +91,7 @@ export class Revalidator<T> {
     return this.#flights.idle()
   }
 
-  #join(key: string, { fetch, leaving }: Refresh<T>): Flight<T, GracePeriods> {
+  #join(key: string, { fetch, cancelSignal }: Refresh<T>): Flight<T, GracePeriods> {
     const work = async (_: unknown, abandoned: AbortSignal): Promise<T> => {
       try {
         const value = await fetch(abandoned)
@@ -103,7 +103,7 @@ export class Revalidator<T> {
         throw error
       }
     }
-    return this.#flights.run(key, work, leaving)
+    return this.#flights.run(key, work, cancelSignal)
   }
 }
 

@@ -27,7 +27,7 @@ const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory
 
 export interface FolderLockOptions {
   /** Absolute. */
-  readonly folder: string
+  readonly directory: string
   /** The setting that names the directory. */
   readonly key: 'dataDir' | 'stateDir'
   readonly log: Log
@@ -68,8 +68,8 @@ export class FolderLock implements AsyncDisposable {
    * @throws MirrorError `CONFIGURATION` if another process has it; plain system errors otherwise.
    */
   static async acquire(options: FolderLockOptions): Promise<FolderLock> {
-    const file = join(options.folder, 'lock')
-    const thisProcess = await describeThisProcess(randomUUID(), options.folder)
+    const file = join(options.directory, 'lock')
+    const thisProcess = await describeThisProcess(randomUUID(), options.directory)
     const text = `${JSON.stringify(thisProcess, null, 2)}\n`
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
@@ -79,7 +79,7 @@ export class FolderLock implements AsyncDisposable {
       if (await isStale(seen, thisProcess, options)) await deleteIfStale(file, thisProcess, options)
       else await delay(RETRY_DELAY_MS)
     }
-    const message = `Cannot lock ${DIRECTORY_LABELS[options.key]} ${options.folder}: other processes are trying at the same time.`
+    const message = `Cannot lock ${DIRECTORY_LABELS[options.key]} ${options.directory}: other processes are trying at the same time.`
     throw new MirrorError('CONFIGURATION', message, { key: options.key, isInUse: true })
   }
 
@@ -166,7 +166,7 @@ async function readLock(file: string): Promise<LockSnapshot | undefined> {
 async function isStale(
   seen: LockSnapshot,
   thisProcess: LockHolder,
-  { folder, key }: FolderLockOptions,
+  { directory, key }: FolderLockOptions,
 ): Promise<boolean> {
   const holder = parseLockHolder(seen.text)
   if (holder === undefined) return seen.ageMs > INCOMPLETE_LOCK_TIMEOUT_MS
@@ -182,7 +182,7 @@ async function isStale(
     : isLocal
       ? `Stop that process, or choose another ${key}`
       : `If that machine is gone, ${again}`
-  const message = `Only one process may write to a ${DIRECTORY_LABELS[key]}, and ${who} (lock file ${join(folder, 'lock')}). ${advice}.`
+  const message = `Only one process may write to a ${DIRECTORY_LABELS[key]}, and ${who} (lock file ${join(directory, 'lock')}). ${advice}.`
   throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
 }
 

@@ -23,7 +23,7 @@ export interface TransportRequest {
   /** How long it may take until the request can be sent. */
   readonly connectMs?: number
   /** How long the connection may be idle, also during the response. */
-  readonly silenceMs?: number | undefined
+  readonly idleTimeoutMs?: number | undefined
 }
 
 /** Why a request got no response. */
@@ -72,7 +72,7 @@ export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
  */
 export function sendHttp(
   target: URL | RequestOptions,
-  { body, connectMs, silenceMs, agent, ...options }: TransportRequest = {},
+  { body, connectMs, idleTimeoutMs, agent, ...options }: TransportRequest = {},
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const destination = target instanceof URL ? urlToHttpOptions(target) : target
@@ -87,7 +87,7 @@ export function sendHttp(
     const connecting = connectMs && setTimeout(() => fail(new Error('the connection timed out')), connectMs).unref()
     const onConnected = (): void => clearTimeout(connecting)
     request.on('error', fail).on('finish', onConnected).on('response', onConnected)
-    if (silenceMs) request.setTimeout(silenceMs, () => request.destroy(new Error('it stopped responding')))
+    if (idleTimeoutMs) request.setTimeout(idleTimeoutMs, () => request.destroy(new Error('it stopped responding')))
     if (typeof body !== 'object') return void request.end(body)
     finished(body, (error) => error && request.destroy(error))
     body.once('data', onConnected).pipe(request)

@@ -92,7 +92,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   /** The CA certificate, for clients to trust. */
-  authorityPem(): string {
+  caPem(): string {
     return this.#caPem
   }
 
@@ -100,7 +100,7 @@ export class AutomaticCertificate implements AsyncDisposable {
    * The CA certificate together with the public roots.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async readAuthorityBundle(): Promise<string> {
+  async readCaBundle(): Promise<string> {
     return (await this.#options.directory.read(CA_BUNDLE_FILE)) ?? createBundle(this.#caPem)
   }
 

@@ -50,9 +50,9 @@ export interface TlsIdentity extends AsyncDisposable {
   /** The current server certificate as PEM, with its chain if it has one. */
   certificatePem(): string
   /** The current certificate of the private CA as PEM, and nothing else. Only if the mirror has its own CA. */
-  authorityPem?(): string
+  caPem?(): string
   /** The same, with the public roots: for clients that read one file instead of the system's roots. */
-  readAuthorityBundle?(): Promise<string>
+  readCaBundle?(): Promise<string>
   /** The world-readable file with the CA certificate. */
   readonly caFile?: string
   /** The same, with the public roots. */

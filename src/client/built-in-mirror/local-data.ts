@@ -57,7 +57,7 @@ async function lockData({ home, data }: Instance): Promise<AsyncDisposable | und
   if (formatOwner(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
   await writeFile(ownerFile, formatOwner(await describeThisProcess('', data)))
   try {
-    return await FolderLock.acquire({ folder: data, key: 'dataDir', log: silentLog() })
+    return await FolderLock.acquire({ directory: data, key: 'dataDir', log: silentLog() })
   } catch (error) {
     if (isMirrorError(error) && error.is('CONFIGURATION') && error.fields.isInUse) return undefined
     throw error

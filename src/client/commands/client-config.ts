@@ -72,7 +72,7 @@ interface MirrorInfo {
   readonly origins: readonly string[]
   readonly git: GitHosts
   readonly programs?: readonly string[] | undefined
-  readonly hasOwnAuthority: boolean
+  readonly hasPrivateCa: boolean
   readonly needsCredentials: boolean
   readonly wasQueried?: true
   readonly identities: readonly { readonly audience: string }[]
@@ -153,11 +153,11 @@ async function printConfiguration(options: Options): Promise<void> {
   }
 }
 
-function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needsCredentials }: MirrorInfo): void {
+function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCredentials }: MirrorInfo): void {
   if (programs === undefined)
     throw wrongUse('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
   process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
-  const needs = [needsCredentials && 'a token', hasOwnAuthority && "the mirror's CA"].filter(Boolean).join(' and ')
+  const needs = [needsCredentials && 'a token', hasPrivateCa && "the mirror's CA"].filter(Boolean).join(' and ')
   if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/other-tools.md#version-managers\n`)
 }
 
@@ -185,7 +185,7 @@ async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
     origins: Object.keys(origins),
     git,
     programs: config.programs && PROGRAM_NAMES,
-    hasOwnAuthority: listen.tls !== 'off' && 'auto' in listen.tls,
+    hasPrivateCa: listen.tls !== 'off' && 'auto' in listen.tls,
     needsCredentials: auth?.anonymous === 'refuse',
     identities: auth === undefined ? [] : listJobIdentities(auth),
   }
@@ -204,7 +204,7 @@ async function fetchMirrorInfo(text: string, options: Options): Promise<MirrorIn
   return {
     ...profile,
     baseUrl,
-    hasOwnAuthority: hasPrivateCa,
+    hasPrivateCa,
     needsCredentials: hasCredentials,
     wasQueried: true,
     identities: [],
@@ -225,8 +225,8 @@ function checkCombination({ protocol, direct, git, job, token, jwt }: Options): 
 
 function format(options: Options, mirror: MirrorInfo): string {
   const { for: client, protocol: door, direct, git, job, jwt } = options
-  const { baseUrl, origins, hasOwnAuthority } = mirror
-  const common = { client, door, direct, baseUrl, hasOwnAuthority, origins }
+  const { baseUrl, origins, hasPrivateCa } = mirror
+  const common = { client, door, direct, baseUrl, hasPrivateCa, origins }
   const hosts = git === undefined ? {} : mirror.git
   if (git !== undefined && Object.keys(hosts).length === 0)
     throw wrongUse(

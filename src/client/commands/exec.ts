@@ -60,12 +60,12 @@ export function defineExec(command: Command): void {
         using mirror = await openMirrorFor(command)
         const { name, baseUrl, isImplied } = mirror
         const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: note }
-        const { ending, traffic } = await execute(argv, mirror, settings)
-        const hasFailed = ending !== 0
+        const { exitStatus, traffic } = await execute(argv, mirror, settings)
+        const hasFailed = exitStatus !== 0
         for (const explanation of traffic.listExplanations()) note(explanation)
         if (hasFailed || !quiet) note(traffic.summarize({ hasFailed }))
         if (record !== undefined) await writeRecord(record, formatRecord(traffic.listUsed(), hasFailed), 'w')
-        return ending
+        return exitStatus
       })
     })
 }

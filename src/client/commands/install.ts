@@ -63,7 +63,7 @@ export function defineInstall(command: Command): void {
 
 async function install(command: Command, args: readonly string[], options: Options): Promise<void> {
   const requested = await readWantedPrograms(args, process.cwd(), options.versionFile)
-  const env = (await Session.find())?.restore(process.env) ?? process.env
+  const env = (await Session.find())?.restoreEnvironment(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
   for (const { program } of requested) assertReplaceable(join(directory, executableName(program.name, platform)))

@@ -29,7 +29,7 @@ export function defineLogin(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (text: string | undefined, options: TrustOptions & { browser: boolean }) => {
       const url = readUrl(text)
-      const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, tell: note })
+      const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, notify: note })
       await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)
       await print(`Your account matches the identity ${identity}, which decides what you can use.\n`)
       await print('This mirror is now your default. Next: terramirror exec -- terraform init\n')

@@ -14,7 +14,7 @@ const DISCOVERY_LIMIT_MS = 3_000
 
 export interface Redirection {
   readonly client: Client
-  readonly session: Pick<Session, 'recall' | 'remember'> & {
+  readonly session: Pick<Session, 'loadResult' | 'storeResult'> & {
     readonly settings: Pick<SessionSettings, 'url' | 'origins' | 'isImplied'>
   }
   /** The environment of the client. */
@@ -119,9 +119,9 @@ async function findOtherServices(
     !!env.TFE_TOKEN
   if (!hasToken || isPublicRegistry(origin)) return {}
   const key = `services of ${origin}`
-  const known = parseJsonObject((await session.recall(key)) ?? '') as Record<string, string> | undefined
+  const known = parseJsonObject((await session.loadResult(key)) ?? '') as Record<string, string> | undefined
   const services = known ?? (await discoverOtherServices(origin, warn))
-  if (known === undefined) await session.remember(key, JSON.stringify(services))
+  if (known === undefined) await session.storeResult(key, JSON.stringify(services))
   return services
 }
 

@@ -36,15 +36,15 @@ export async function execute(
   command: readonly string[],
   mirror: OpenMirror,
   { warn, ...options }: ExecOptions,
-): Promise<{ readonly ending: Ending; readonly traffic: Traffic }> {
+): Promise<{ readonly exitStatus: Ending; readonly traffic: Traffic }> {
   const { connection, profile, isBuiltIn } = mirror
   const [program = '', ...args] = command
   const client = identifyClient(program)
   const traffic = new Traffic(options.name, { seesClient: client !== undefined })
-  connection.onResponse = (...exchange) => traffic.observe(...exchange)
+  connection.onResponse = (...exchange) => traffic.recordResponse(...exchange)
   const isPattern = (origin: string): boolean => origin.startsWith('*.')
   for (const pattern of options.origins.length === 0 ? profile.origins.filter(isPattern) : []) {
-    traffic.bypass(`any use of ${pattern}`, 'name each host with --origin')
+    traffic.recordBypass(`any use of ${pattern}`, 'name each host with --origin')
   }
   using forwarder = await startForwarder(mirror, traffic)
   using runner = new CommandRunner()
@@ -52,7 +52,7 @@ export async function execute(
 
   const { url, secret } = forwarder
   const { [TOKEN_VARIABLE]: _token, TERRAMIRROR_TOKEN_FILE: _file, ...given } = process.env
-  const own = (await Session.find())?.restore(given) ?? given
+  const own = (await Session.find())?.restoreEnvironment(given) ?? given
   // Clients prefer TF_CLI_CONFIG_FILE, so leaving it unset lets the command set it as it would without us.
   const name = own.TF_CLI_CONFIG_FILE ? 'TF_CLI_CONFIG_FILE' : 'TERRAFORM_CONFIG'
   const origins = [...new Set([...profile.origins.filter((origin) => !isPattern(origin)), ...options.origins])]
@@ -70,11 +70,11 @@ export async function execute(
   }
   const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
-  const { variables, gitVariables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
+  const { variables, gitVariables, blocker } = await inTemporaryDirectory(() => intercept(session, git, env))
 
   let exitStatus: Ending
   if (client === undefined) {
-    if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
+    if (blocker !== undefined && options.prepare) traffic.recordSkip(blocker)
     const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
     const redirected = { ...env, ...variables, ...fallback?.variables }
     exitStatus = isTerragrunt(program)
@@ -90,13 +90,13 @@ export async function execute(
   }
 
   for (const report of await session.readReports()) traffic.addReport(report)
-  if (exitStatus !== 0 && !runner.interrupted.aborted && traffic.listNeeds().length > 0)
+  if (exitStatus !== 0 && !runner.interrupted.aborted && traffic.listRequirements().length > 0)
     await (await import('./explain-failure.ts')).explainFailure(traffic, forwarder, runner.interrupted)
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
     await new ProviderStore(findCacheDirectory()).trim(findCacheLimit()).catch((error: Error) => warn(error.message))
   }
-  return { ending: exitStatus, traffic }
+  return { exitStatus, traffic }
 }
 
 /** Shims and nested commands change directory, so a relative path would give each root module its own cache. */
@@ -111,9 +111,9 @@ async function intercept(
   session: Session,
   git: GitSettings,
   env: NodeJS.ProcessEnv,
-): Promise<{ variables: NodeJS.ProcessEnv; gitVariables?: NodeJS.ProcessEnv; obstacle?: string }> {
+): Promise<{ variables: NodeJS.ProcessEnv; gitVariables?: NodeJS.ProcessEnv; blocker?: string }> {
   const blocker = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
-  if (blocker !== undefined) return { variables: await writeStaticRules(session, git, env), obstacle: blocker }
+  if (blocker !== undefined) return { variables: await writeStaticRules(session, git, env), blocker }
   await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
   const gitVariables = await writeHelperRules(session, git, env)
   const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)

@@ -57,7 +57,7 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
     })
     return (await Promise.all(found)).flat()
   }
-  const causes = await findCauses(traffic.listNeeds())
+  const causes = await findCauses(traffic.listRequirements())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
   const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
   const next = mergeNeeds(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
@@ -72,11 +72,11 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
       where.includes(LOCK_FILE) && cause.includes('VERSION_NOT_FOUND')
         ? '; "init -upgrade" selects another version'
         : ''
-    traffic.explain(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
+    traffic.addExplanation(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
   }
   if (failures.length === 0 || interrupted.aborted) return
   const reason = signal.aborted ? `it did not respond within ${TIMEOUT_MS / 1_000} s` : messageOf(failures[0])
-  traffic.explain('', `could not check whether the mirror has everything that the command needed: ${reason}`)
+  traffic.addExplanation('', `could not check whether the mirror has everything that the command needed: ${reason}`)
 }
 
 /** Undefined if the mirror has the item for this caller. */

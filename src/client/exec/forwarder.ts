@@ -65,7 +65,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic, forwarder }).catch((error: Error) => {
       // The client has disconnected, or has a partial body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
-      traffic.reject(path, { message: error.message, status: 502 })
+      traffic.recordRejection(path, { message: error.message, status: 502 })
       sendError(outgoing, 502, error.message)
     })
   })
@@ -89,7 +89,7 @@ export function isSameSecret(text: unknown, secret: string): boolean {
 
 async function forward(exchange: Exchange, parts: ForwardParts): Promise<void> {
   const { mirror, fallback, traffic, forwarder } = parts
-  if (isFromClient(exchange)) traffic.expect(exchange.path)
+  if (isFromClient(exchange)) traffic.recordRequest(exchange.path)
   const bypass = findGitBypass(exchange.path, mirror)
   if (bypass !== undefined) return redirectToGitHost(exchange, traffic, bypass.reason)
   const response = await requestFromMirror(exchange, fallback)
@@ -116,7 +116,7 @@ function findGitBypass(path: string, { profile }: OpenMirror): { reason?: string
 
 function redirectToGitHost({ path, outgoing }: Exchange, traffic: Traffic, reason: string | undefined): void {
   const repository = findRepository(path)
-  traffic.bypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
+  traffic.recordBypass(repository ? `${repository.host}/${repository.path}` : path.replace(GIT_REFS, '$1/$2'), reason)
   outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
 }
 
@@ -155,17 +155,17 @@ async function handleErrorResponse(exchange: Exchange, response: MirrorResponse,
   const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
   if (findRepository(path) && (mirror.isBuiltIn || UNFETCHABLE.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
-  const redirect = isFromClient(exchange) ? await fallback.findDetour(path, code) : undefined
+  const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {
-    traffic.bypass(redirect.name, `the mirror failed with ${code}`)
+    traffic.recordBypass(redirect.name, `the mirror failed with ${code}`)
     return void outgoing.writeHead(redirect.status, redirect.headers).end(redirect.body)
   }
   const status = getStatus(response)
   const { statusMessage } = response
-  if (isFromClient(exchange) && status === 404) traffic.miss(path)
+  if (isFromClient(exchange) && status === 404) traffic.recordNotFound(path)
   const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
   if (incoming.method !== 'HEAD')
-    traffic.reject(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
+    traffic.recordRejection(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)
 }

@@ -63,7 +63,7 @@ export class RegistryFallback implements Disposable {
    * redirected: the version still comes from the mirror's list, and the mirror must allow it. Undefined if the mirror's
    * error is final.
    */
-  async findDetour(path: string, code: string): Promise<Detour | undefined> {
+  async findOriginRedirect(path: string, code: string): Promise<Detour | undefined> {
     if (!FALLBACK_ERROR_CODES.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined

@@ -39,7 +39,7 @@ export async function runTerragrunt(
     isRecursive: isRecursive(invocation),
     env: { ...env, TG_FEATURE: listOptions(invocation, 'feature').join(',') },
   })
-  const { registry, obstacle } = await chooseRegistry(invocation, units)
+  const { registry, blocker } = await chooseRegistry(invocation, units)
   const source = findOption(invocation, 'source') ?? ''
   const [, ...optionHosts] = /^tfr:\/\/([^/@]+)\//.exec(source) ?? []
   const hosts = new Set(
@@ -51,8 +51,8 @@ export async function runTerragrunt(
   )
   // The file of `--config` is not read, so it may have such a source.
   const isGiven = source.startsWith('tfr:///') || findOption(invocation, 'config') !== undefined
-  if (obstacle !== undefined && (isGiven || units.some(({ usesDefaultRegistry }) => usesDefaultRegistry)))
-    bypassed.push(`any download from tfr:/// (${obstacle})`)
+  if (blocker !== undefined && (isGiven || units.some(({ usesDefaultRegistry }) => usesDefaultRegistry)))
+    bypassed.push(`any download from tfr:/// (${blocker})`)
   if (bypassed.length > 0) await session.addReport({ bypassed })
 
   await using opened = new AsyncDisposableStack()
@@ -70,32 +70,31 @@ export async function runTerragrunt(
 async function chooseRegistry(
   invocation: Invocation,
   units: readonly TerragruntUnit[],
-): Promise<{ registry?: Hostname; obstacle?: string }> {
+): Promise<{ registry?: Hostname; blocker?: string }> {
   const { session, env } = invocation
   const client = env.TG_TF_DEFAULT_REGISTRY_HOST ? undefined : await findClient(invocation, units)
   const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
-  if (!host) return { obstacle: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
+  if (!host) return { blocker: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
   if (host === session.settings.name || isTerragruntRegistry(host, env)) return {}
   const registry = unlessInvalid(() => parseHostname(host))
-  if (!registry || !session.settings.origins.includes(registry))
-    return { obstacle: `the mirror does not serve ${host}` }
+  if (!registry || !session.settings.origins.includes(registry)) return { blocker: `the mirror does not serve ${host}` }
   // Elsewhere, Go either ignores the variables for certificates, or then no longer trusts the system's.
-  if (process.platform !== 'linux') return { obstacle: 'exec redirects it only on Linux' }
-  if (session.directory.includes(delimiter)) return { obstacle: 'TMPDIR has a colon' }
-  if (hasOtherLoopbackToken(env)) return { obstacle: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
+  if (process.platform !== 'linux') return { blocker: 'exec redirects it only on Linux' }
+  if (session.directory.includes(delimiter)) return { blocker: 'TMPDIR has a colon' }
+  if (hasOtherLoopbackToken(env)) return { blocker: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
   if (units.some(({ readsDefaultRegistry }) => readsDefaultRegistry))
-    return { obstacle: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
+    return { blocker: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
   // The provider cache also applies the default registry to providers when it reads these files' constraints.
   const hasConstraints = clientOfRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
   if (hasConstraints && isEnabled(invocation, 'provider-cache'))
-    return { obstacle: 'the provider cache would lock other constraints; turn it off' }
+    return { blocker: 'the provider cache would lock other constraints; turn it off' }
   return { registry }
 }
 
 /** The client whose registry is Terragrunt's default. Undefined if its name is unknown or inconclusive. */
 async function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Promise<Client | undefined> {
   const { session, env } = invocation
-  const restored = session.restore(env)
+  const restored = session.restoreEnvironment(env)
   const { PATH = '' } = restored
   // With several units, Terragrunt ignores `terraform_binary`, and identifies the client only for its plugin cache.
   const isIdentified = !env.TF_PLUGIN_CACHE_DIR && !isEnabled(invocation, 'no-auto-provider-cache-dir')

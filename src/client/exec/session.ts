@@ -136,7 +136,7 @@ export class Session {
   }
 
   /** `env` without what this session has added to redirect clients, as the shims compute it. */
-  restore(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  restoreEnvironment(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
     const { name, value } = this.settings.configVariable
     const shims = [this.clientShims, this.gitShims, this.terragruntShim]
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
@@ -149,11 +149,11 @@ export class Session {
   }
 
   /** A result that another process of this session has saved, or undefined. */
-  async recall(key: string): Promise<string | undefined> {
+  async loadResult(key: string): Promise<string | undefined> {
     return (await readFile(this.#getResultPath(key), 'utf8').catch(() => '')) || undefined
   }
 
-  async remember(key: string, text: string): Promise<void> {
+  async storeResult(key: string, text: string): Promise<void> {
     await writeFile(this.#getResultPath(key), text).catch(() => undefined)
   }
 
@@ -162,11 +162,11 @@ export class Session {
    * @throws any error of `work`
    */
   async once(key: string, work: () => Promise<string>, signal: AbortSignal): Promise<string> {
-    const known = await this.recall(key)
+    const known = await this.loadResult(key)
     if (known) return known
     await using _lock = await lockDirectory(`${this.#getResultPath(key)}.lock`, signal)
-    const result = (await this.recall(key)) ?? (await work())
-    await this.remember(key, result)
+    const result = (await this.loadResult(key)) ?? (await work())
+    await this.storeResult(key, result)
     return result
   }
 

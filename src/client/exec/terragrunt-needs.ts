@@ -24,9 +24,9 @@ export async function reportUnitNeeds(units: readonly TerragruntUnit[], run: Run
   const needs: Need[] = []
   for (const { calls, directory } of units.filter((unit) => unit.calls.length > 0)) {
     const next = await listLockedProviders(directory, run)
-    for (const { source, version, place } of calls) {
+    for (const { source, version, location } of calls) {
       const module = findModule({ source: source.replace(NO_HOST, registry), version }, NO_HOST)
-      if (module !== undefined) needs.push({ ...module, places: [place], next })
+      if (module !== undefined) needs.push({ ...module, places: [location], next })
     }
   }
   await session.addReport({ needs })

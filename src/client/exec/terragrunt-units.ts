@@ -18,7 +18,7 @@ export const NO_HOST = 'tfr.invalid' as Hostname
 export interface TerragruntUnit {
   readonly directory: string
   /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
-  readonly calls: readonly (Pick<RemoteCall, 'source' | 'version'> & { readonly place: string })[]
+  readonly calls: readonly (Pick<RemoteCall, 'source' | 'version'> & { readonly location: string })[]
   /** By `terraform_binary`. Empty without that setting, and both if its value is unknown. */
   readonly clients: readonly Client[]
   /** It has a `tfr:///` source. */
@@ -83,7 +83,7 @@ function listCalls({ calls, separate }: Needs, directory: string): TerragruntUni
   const own = calls.map(({ source, version, file, line }) => ({
     source,
     version,
-    place: `${join(directory, file)}:${line}`,
+    location: `${join(directory, file)}:${line}`,
   }))
   return [...own, ...separate.flatMap((needs) => listCalls(needs, directory))]
 }

@@ -72,12 +72,12 @@ export class Traffic {
   }
 
   /** Records a request from a client or git that has reached the forwarder. */
-  expect(path: string): void {
+  recordRequest(path: string): void {
     const name = findName(path)
     if (name !== undefined) this.#requested.add(name)
   }
 
-  observe(path: string, { headers }: HttpRequest, response: IncomingMessage): void {
+  recordResponse(path: string, { headers }: HttpRequest, response: IncomingMessage): void {
     const item = findItem(path)
     // HEAD counts too: some clients send it first, and then it is the request that starts the download.
     if (item === undefined || (response.statusCode ?? 500) >= 300) return
@@ -87,26 +87,26 @@ export class Traffic {
     if ((headers?.['user-agent'] ?? OWN_USER_AGENT) !== OWN_USER_AGENT) this.#used.add(item)
   }
 
-  reject(path: string, rejection: Omit<Rejection, 'name'>): void {
+  recordRejection(path: string, rejection: Omit<Rejection, 'name'>): void {
     this.#rejections.set(rejection.message, { ...rejection, name: findName(path) })
   }
 
   /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
-  miss(path: string): void {
+  recordNotFound(path: string): void {
     const requirement = findRequestedVersion(path)
     if (requirement) this.#misses.push(requirement)
   }
 
   /** Adds a cause of the failure. In the summary, it replaces that address's 404s and errors of the same code. */
-  explain(address: string, text: string): void {
+  addExplanation(address: string, text: string): void {
     this.#explanations.set(text, nameOf(address))
   }
 
-  bypass(name: string, reason?: string): void {
+  recordBypass(name: string, reason?: string): void {
     this.#bypassed.add(reason === undefined ? name : `${name} (${reason})`)
   }
 
-  skip(reason: string): void {
+  recordSkip(reason: string): void {
     this.#skipped.add(reason)
   }
 
@@ -121,9 +121,9 @@ export class Traffic {
     needs = [],
   }: ClientReport): void {
     this.#requirements.push(...needs)
-    for (const text of bypassed) this.bypass(text)
-    for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
-    for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
+    for (const text of bypassed) this.recordBypass(text)
+    for (const source of withLfs) this.recordBypass(source, 'for its Git LFS files')
+    for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.recordBypass(name)
     for (const { item, verifier } of prepared) {
       if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)
       if (!this.#served.has(item)) this.#served.set(item, false)
@@ -146,7 +146,7 @@ export class Traffic {
    * The distinct requirements that may have made the command fail. A client that failed for another reason, such as its
    * backend or a syntax error, has not requested its providers, or not yet their archives.
    */
-  listNeeds(): Need[] {
+  listRequirements(): Need[] {
     const missing = new Set([...this.#rejections.values()].flatMap(({ status, name }) => (status === 404 ? name : [])))
     const reported = this.#requirements
       // The mirror must not learn of a repository that git fetched from its host.

@@ -104,7 +104,7 @@ export class MirrorHashes implements AsyncDisposable {
 /** The user's own mirror may have private providers, but a failure would break scripts that lock only public ones. */
 async function warnIfReplaced(hostname: Hostname): Promise<void> {
   const client = clientOfRegistry(hostname)
-  const env = (await Session.find())?.restore(process.env) ?? process.env
+  const env = (await Session.find())?.restoreEnvironment(process.env) ?? process.env
   if (client === undefined || (await hasPipedConfiguration(env))) return
   const items = await readUserCliConfiguration(client, env, () => undefined)
   if (!hasOwnMirror(hostname, readClientSettings(formatHcl1(items), client), env)) return

@@ -25,7 +25,7 @@ export interface LoginOptions extends TrustOptions {
   /** False for the device flow. */
   readonly browser: boolean
   /** Gets the instructions for the user. */
-  readonly tell: (text: string) => void
+  readonly notify: (text: string) => void
 }
 
 /** A login that the mirror has accepted. */
@@ -48,14 +48,14 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
   const { ports, ...settings } = await reachMirror({ url, ca }, undefined, fetchSettings)
   const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
-  const token = await findAcceptedToken(tokens, { url, ca }, settings, options.tell)
+  const token = await findAcceptedToken(tokens, { url, ca }, settings, options.notify)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
   const replaced = await file.read()
   await file.write(login)
   await writeLoginUrls([url.href, ...listOtherLogins(url)])
   // Some providers would revoke the new refresh token together with an old one of the same account.
-  if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.tell)
+  if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.notify)
   return { ...login, user: getUserName(token), file: file.path }
 }
 
@@ -197,21 +197,21 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
 async function signIn(
   provider: OidcProvider,
   ports: LoginSettings['ports'],
-  { browser, tell }: LoginOptions,
+  { browser, notify }: LoginOptions,
 ): Promise<Grant> {
-  const device = browser ? undefined : await provider.startDeviceFlow().catch((error: Error) => tell(error.message))
+  const device = browser ? undefined : await provider.startDeviceFlow().catch((error: Error) => notify(error.message))
   if (device) {
-    tell(`To sign in, open this page on any device and enter the code ${device.code}:\n${device.url}`)
+    notify(`To sign in, open this page on any device and enter the code ${device.code}:\n${device.url}`)
     return await device.finish()
   }
   using redirect = await listenForRedirect(ports)
   return await provider.signInWithBrowser(redirect, (url) => {
     if (browser) {
-      tell(`Sign in with your browser. If it does not open, go to:\n${url}`)
-      openBrowser(url, () => tell('No browser could be started. On a remote machine, use --no-browser.'))
+      notify(`Sign in with your browser. If it does not open, go to:\n${url}`)
+      openBrowser(url, () => notify('No browser could be started. On a remote machine, use --no-browser.'))
     } else {
       const { port } = new URL(redirect.uri)
-      tell(`To sign in without a code, forward the port (ssh -L ${port}:127.0.0.1:${port} HOST), and go to:\n${url}`)
+      notify(`To sign in without a code, forward the port (ssh -L ${port}:127.0.0.1:${port} HOST), and go to:\n${url}`)
     }
   })
 }

@@ -55,7 +55,7 @@ export class LoginFile {
   }
 
   /** How many mirrors with this host name have a login. */
-  static countAt(hostname: string): number {
+  static countForHost(hostname: string): number {
     return globSync(`${toFileName(hostname)}{,_*}-????????/login.json`, { cwd: join(findConfigDirectory(), 'logins') })
       .length
   }

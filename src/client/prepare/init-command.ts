@@ -5,7 +5,7 @@ import type { Client } from '../../terraform/protocol/client-configuration.ts'
 /** A call of a client's `init`, or of its `get`, which installs only modules. */
 export interface InitCommand {
   /** The program and all its arguments. */
-  readonly words: readonly string[]
+  readonly argv: readonly string[]
   readonly client: Client
   /** The root module, after `-chdir`. Absolute, and without symbolic links. */
   readonly directory: string
@@ -22,7 +22,7 @@ export interface InitCommand {
   /** The values of `-var-file`. */
   readonly variableFiles: readonly string[]
   /** False with an option that changes where providers come from, or that is not known here. */
-  readonly isOrdinary: boolean
+  readonly hasOnlySafeOptions: boolean
 }
 
 /** Options that have no effect on where providers come from. */
@@ -53,7 +53,7 @@ export function parseInitCommand(
   const data = normalize(env.TF_DATA_DIR || '.terraform')
   const shellDirectory = resolve(env.PWD ?? '.')
   return {
-    words: argv,
+    argv,
     client,
     directory,
     dataDirectory: resolve(directory, data),
@@ -64,7 +64,7 @@ export function parseInitCommand(
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isJson: options.has('json'),
     variableFiles: pairs.flatMap(([name, value]) => (name === 'var-file' ? [value] : [])),
-    isOrdinary: [...options.keys()].every((name) => SAFE_OPTIONS.has(name)),
+    hasOnlySafeOptions: [...options.keys()].every((name) => SAFE_OPTIONS.has(name)),
   }
 }
 

@@ -35,7 +35,7 @@ const MAX_LOCATIONS = 3
 interface RequirementParts {
   /** Its `TF_CLI_CONFIG_FILE` names the redirected configuration. */
   readonly env: NodeJS.ProcessEnv
-  readonly session: Pick<Session, 'recall' | 'settings'>
+  readonly session: Pick<Session, 'loadResult' | 'settings'>
 }
 
 /**
@@ -48,7 +48,7 @@ export async function readInitNeeds(init: InitCommand, parts: RequirementParts, 
   const { env, session } = parts
   const registry = DEFAULT_REGISTRIES[client]
   // OpenTofu computes sources and versions from variables, which may also be on the command line.
-  const args = [env.TF_CLI_ARGS_init ?? '', ...init.words.slice(1).map((word) => JSON.stringify(word))].join(' ')
+  const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
   const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
   const reading = startReading({ client, defaultOrigin: registry, signal: limit, key: '' })

@@ -115,7 +115,7 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
 /** Returns the directory that has the package if the download worked. */
 async function downloadPackage(
   { source, version }: Package,
-  { words: [program = ''], dataDirectory }: InitCommand,
+  { argv: [program = ''], dataDirectory }: InitCommand,
   { env, signal }: FetchOptions,
 ): Promise<string> {
   const root = await createStaging(dataDirectory)

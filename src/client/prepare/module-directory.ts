@@ -9,7 +9,7 @@ import type { Session } from '../exec/session.ts'
 /** A registry may place a module in a directory of its package. */
 export async function rememberModuleLocation(session: Session, address: string, location: string): Promise<void> {
   const { subfolder } = splitSource(location)
-  if (subfolder !== '') await session.remember(`directory of ${address}`, subfolder)
+  if (subfolder !== '') await session.storeResult(`directory of ${address}`, subfolder)
 }
 
 /** The called directory, if its package was downloaded after `modules.json` was written. */
@@ -19,13 +19,13 @@ export async function findUnrecordedModule(
     address,
     dataDirectory,
     session,
-  }: { address: string | undefined; dataDirectory: string; session: Pick<Session, 'recall'> },
+  }: { address: string | undefined; dataDirectory: string; session: Pick<Session, 'loadResult'> },
 ): Promise<string | undefined> {
   if (key === undefined) return undefined
   const top = join(dataDirectory, 'modules', key)
   // Clients that do write the file can leave a clone at the wrong ref behind.
   if ((await changedAt(top)) <= (await changedAt(join(dataDirectory, 'modules', 'modules.json')))) return undefined
-  const inner = join(top, (await session.recall(`directory of ${address}`)) ?? '')
+  const inner = join(top, (await session.loadResult(`directory of ${address}`)) ?? '')
   return join((await changedAt(inner)) > 0 ? inner : top, splitSource(source).subfolder)
 }
 

@@ -25,7 +25,7 @@ type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
 /** The unpacked providers that are offered to one `init`. */
 export interface Offer {
   /** The command and the environment that make the client take the offer. */
-  readonly words: readonly string[]
+  readonly argv: readonly string[]
   readonly env: NodeJS.ProcessEnv
   /** The versions that the client is expected to install. */
   readonly expected: readonly LockEntry[]
@@ -131,7 +131,7 @@ async function predictProviderVersions(
   init: InitCommand,
   parts: TrialParts,
   canWriteLockFile: boolean,
-): Promise<Pick<Offer, 'expected' | 'otherwise' | 'words'> & { readonly clientVersion?: string | undefined }> {
+): Promise<Pick<Offer, 'expected' | 'otherwise' | 'argv'> & { readonly clientVersion?: string | undefined }> {
   const { lockFile, sources, env } = parts
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
   const locked = lockFile.entries.filter((entry) => !belongsToOtherClient(entry, lockFile, init))
@@ -139,10 +139,10 @@ async function predictProviderVersions(
   const mayChoose = await mayChooseVersions(init, binding, sources)
   const isWrapped = await mayBeWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
-    const blocker = sources.findObstacle(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
+    const blocker = sources.findBlocker(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
     if (blocker !== undefined) throw new Error(blocker)
   }
-  const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
+  const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, argv: init.argv })
   if (!mayChoose)
     return withoutTrial(
       'it was not locked, and comes from a mirror of yours, or only a remote module or the state needs it',
@@ -160,7 +160,7 @@ async function predictProviderVersions(
     clientVersion,
     otherwise: 'the trial init, which has no backend, input or registry tokens, did not choose it',
     // The client would download all modules once more.
-    words: init.isUpgrade && hasInstalledModules ? [...init.words, '-get=false'] : init.words,
+    argv: init.isUpgrade && hasInstalledModules ? [...init.argv, '-get=false'] : init.argv,
   }
 }
 

@@ -92,17 +92,17 @@ export async function prepareProvider(
   }
   let isNew = false
   const resultKey = `h1 of ${digest}`
-  const manifest = await store.obtain(digest, {
+  const manifest = await store.getOrUnpack(digest, {
     // A new hash will go into the lock file, so the local cache is not trusted for it. Neither is the built-in mirror,
     // which is part of that cache.
     isTrusted: async (h1) =>
       isLocked(h1) ||
-      h1 === (await session.recall(resultKey)) ||
+      h1 === (await session.loadResult(resultKey)) ||
       (!session.settings.isBuiltIn && h1 === (await fetchVerifiedHash(connection, entry, request))),
     unpack: async (work) => {
       isNew = true
       const unpacked = assertLocked(await download(published, work, parts))
-      await session.remember(resultKey, unpacked.h1)
+      await session.storeResult(resultKey, unpacked.h1)
       return unpacked
     },
     signal,
@@ -128,13 +128,13 @@ async function download(
 async function findMissingHashes(
   entry: LockEntry,
   [h1 = '', ...signed]: readonly string[],
-  { statedHashes }: PublishedPackage,
+  { declaredHashes }: PublishedPackage,
   { init, canWriteLockFile, getClientVersion }: PreparationParts,
 ): Promise<string[]> {
   const isMissing = (text: string): boolean => !entry.hashes.includes(text)
-  if (![h1, ...signed, ...statedHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []
+  if (![h1, ...signed, ...declaredHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []
   const [major = 0, minor = 0] = (await getClientVersion()).split('.').map(Number)
-  const missing = [...new Set([h1, ...signed, ...(major > 1 || minor >= 12 ? statedHashes : [])])].filter(isMissing)
+  const missing = [...new Set([h1, ...signed, ...(major > 1 || minor >= 12 ? declaredHashes : [])])].filter(isMissing)
   if (missing.length === 0 || canWriteLockFile) return missing
   throw new Error('the lock file lacks hashes, and is read-only')
 }
@@ -144,7 +144,7 @@ async function findMissingHashes(
  * @throws Error unless the client is built for this platform
  */
 export async function runVersionCommand(
-  { words: [program = ''] }: InitCommand,
+  { argv: [program = ''] }: InitCommand,
   env: NodeJS.ProcessEnv,
 ): Promise<string> {
   const options = { env: { ...env, CHECKPOINT_DISABLE: '1', TF_CLI_ARGS: '' }, timeout: VERSION_LIMIT_MS }

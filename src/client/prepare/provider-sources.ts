@@ -28,9 +28,9 @@ export class ProviderSources {
   }
 
   /** Why one more filesystem mirror could change the result of this `init`; undefined if it cannot. */
-  findObstacle(env: NodeJS.ProcessEnv): string | undefined {
+  findBlocker(env: NodeJS.ProcessEnv): string | undefined {
     const { pluginCache } = this.#settings
-    if (!this.#init.isOrdinary) return 'init has an option that may change where providers come from'
+    if (!this.#init.hasOnlySafeOptions) return 'init has an option that may change where providers come from'
     if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
     if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
     return this.#findOverride(env)
@@ -38,7 +38,7 @@ export class ProviderSources {
 
   /** Whether the client can get this provider only through the forwarder. */
   needsMirror(address: ProviderAddress, env: NodeJS.ProcessEnv): boolean {
-    return this.#init.isOrdinary && !this.findOtherSource(address) && !this.#findOverride(env)
+    return this.#init.hasOnlySafeOptions && !this.findOtherSource(address) && !this.#findOverride(env)
   }
 
   #findOverride(env: NodeJS.ProcessEnv): string | undefined {
@@ -56,7 +56,7 @@ export class ProviderSources {
     if (!this.#mirror.origins.includes(address.hostname)) return 'the mirror does not serve its registry'
     if (!this.#isForwarded(address.hostname)) return "your host block or Terragrunt's provider cache installs it"
     const rules = new SourceRules(CLIENTS[this.#init.client].registry)
-    const matching = installations[0]?.methods.filter((method) => rules.asks(method, address))
+    const matching = installations[0]?.methods.filter((method) => rules.matches(method, address))
     const isDirect = matching === undefined || (matching.length > 0 && matching.every(({ kind }) => kind === 'direct'))
     return isDirect ? undefined : 'provider_installation in the CLI configuration has another source for it, or none'
   }

@@ -83,10 +83,10 @@ export class ProviderStore {
     if (stored === undefined) return undefined
     const files: Manifest['files'] = []
     for (const { name, size, mode: recorded } of stored.files) {
-      const found = await unlessMissing(lstat(this.pathOf(digest, name)), undefined)
+      const found = await unlessMissing(lstat(this.getFilePath(digest, name)), undefined)
       const mode = recorded ?? FORMER_MODES.get((found?.mode ?? 0) & 0o777)
       if (!found?.isFile() || found.size !== size || mode === undefined) return undefined
-      if (!hasMode(found, mode)) await this.#replace(this.pathOf(digest, name), mode)
+      if (!hasMode(found, mode)) await this.#replace(this.getFilePath(digest, name), mode)
       files.push({ name, size, mode })
     }
     const manifest = { ...stored, files }
@@ -104,7 +104,7 @@ export class ProviderStore {
     await rename(written, file)
   }
 
-  pathOf(digest: string, name: string): string {
+  getFilePath(digest: string, name: string): string {
     return join(this.#entry(digest), 'files', name)
   }
 
@@ -113,7 +113,7 @@ export class ProviderStore {
    * one process at a time unpacks a provider.
    * @throws any error of `unpack`. Nothing is stored then.
    */
-  async obtain(digest: string, { isTrusted, unpack, signal }: Source): Promise<Manifest> {
+  async getOrUnpack(digest: string, { isTrusted, unpack, signal }: Source): Promise<Manifest> {
     const known = await this.find(digest)
     if (known !== undefined && (await isTrusted(known.h1))) return known
     await using _lock = await lockDirectory(join(this.#cache, 'work', digest), signal)
@@ -151,7 +151,7 @@ export class ProviderStore {
   async copyTo(digest: string, { files }: Manifest, target: string, { mayLink }: { mayLink: boolean }): Promise<void> {
     const now = new Date()
     for (const { name } of files) {
-      const [from, to] = [this.pathOf(digest, name), join(target, name)]
+      const [from, to] = [this.getFilePath(digest, name), join(target, name)]
       await mkdir(dirname(to), { recursive: true })
       // The new directory has the owner and group that a new file would get. Links and copies keep the original's.
       const [file, { uid, gid }] = await Promise.all([stat(from), stat(dirname(to))])
@@ -170,7 +170,7 @@ export class ProviderStore {
     const contents = new Map<string, { sha256: string }>()
     for (const { name } of files) {
       const found = createHash('sha256')
-      const source = createReadStream(this.pathOf(digest, name), { highWaterMark: 1024 * 1024 })
+      const source = createReadStream(this.getFilePath(digest, name), { highWaterMark: 1024 * 1024 })
       await unlessMissing(pipeline(source, found, { end: false }), undefined)
       contents.set(name, { sha256: found.digest('hex') })
     }

@@ -33,7 +33,7 @@ export interface PublishedPackage {
   /** The hashes that a client adds to the lock file when it installs from the registry, besides its own `h1:`. */
   readonly signedHashes: readonly string[]
   /** The additional hashes that OpenTofu adds, from version 1.12 on. */
-  readonly statedHashes: readonly string[]
+  readonly declaredHashes: readonly string[]
   /** SHA256SUMS, and the path of its signature at the mirror. */
   readonly checksums: Buffer
   readonly signature: string
@@ -72,7 +72,7 @@ export async function fetchPublishedPackage(
     digest: data.shasum,
     archive: resolveLink(path, data.download_url),
     signedHashes: lines.map((line) => `zh:${line.slice(0, 64)}`),
-    statedHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
+    declaredHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
     checksums,
     signature: resolveLink(path, data.shasums_signature_url ?? ''),
     keys: (keys?.gpg_public_keys ?? []).map((key) => key.ascii_armor),

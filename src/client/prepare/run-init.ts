@@ -45,7 +45,7 @@ export async function runInit(
   const { providers = [], store } = offer ?? {}
   if (init.installsProviders && !runner.interrupted.aborted)
     await copyUnpreparedProviders(init, providers, session).catch((error: Error) => warn(error.message))
-  const exitStatus = await runner.run(offer?.words ?? init.words, offer?.env ?? env).catch(async (error: unknown) => {
+  const exitStatus = await runner.run(offer?.argv ?? init.argv, offer?.env ?? env).catch(async (error: unknown) => {
     await offer?.withdraw(false)
     throw error
   })

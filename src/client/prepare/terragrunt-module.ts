@@ -10,7 +10,10 @@ export async function rememberTerragruntModule(
   session: Session,
   { registry, address, version }: { registry: string; address: string; version: string },
 ): Promise<void> {
-  await session.remember(`tfr ${hash('sha1', `tfr:///${address}`, 'base64url')}`, `${registry}/${address} ${version}`)
+  await session.storeResult(
+    `tfr ${hash('sha1', `tfr:///${address}`, 'base64url')}`,
+    `${registry}/${address} ${version}`,
+  )
 }
 
 /** The module that has come through this session and contains `path`. `directory` is the top of its package. */
@@ -20,7 +23,7 @@ export async function recallTerragruntModule(
 ): Promise<{ source: string; version: string; directory: string } | undefined> {
   const names = path.split(sep)
   for (const [index, name] of names.entries()) {
-    const [source, version] = (DIRECTORY_NAME.test(name) && (await session.recall(`tfr ${name}`))?.split(' ')) || []
+    const [source, version] = (DIRECTORY_NAME.test(name) && (await session.loadResult(`tfr ${name}`))?.split(' ')) || []
     if (source && version) return { source, version, directory: names.slice(0, index + 1).join(sep) }
   }
   return undefined

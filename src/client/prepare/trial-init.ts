@@ -79,7 +79,7 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   // With `-upgrade`, the real `init` chooses again. A rare wrong guess is cheaper than downloading all modules twice.
   const skipsModules = init.isUpgrade && !isInPlace
   const exitStatus = await runner.run(
-    [...init.words, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
+    [...init.argv, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
     {
       ...withoutAutomaticCache(env),
       ...(!isInPlace && { TF_DATA_DIR: work }),

@@ -20,15 +20,15 @@ interface Probe {
 }
 
 /** False only if the command is certain to start the client's own binary. */
-export async function mayBeWrapper({ words }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
+export async function mayBeWrapper({ argv }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
   const file =
-    process.platform === 'win32' ? resolveWindowsCommand(words, env)?.file : findOnPath(words[0] ?? '', env.PATH)
+    process.platform === 'win32' ? resolveWindowsCommand(argv, env)?.file : findOnPath(argv[0] ?? '', env.PATH)
   return file === undefined || !(await isClientBinary(file).catch(() => false))
 }
 
 /** Why a wrapper may make the client use other files than the prepared ones. Undefined if nothing suggests that. */
 export async function findWrapperObstacle(init: InitCommand, probe: Probe): Promise<string | undefined> {
-  const file = findOnPath(init.words[0] ?? '', probe.env.PATH)
+  const file = findOnPath(init.argv[0] ?? '', probe.env.PATH)
   if (file === undefined || process.platform === 'win32') return undefined
   const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
   const [setting] = SETTINGS.exec(text) ?? []
@@ -43,7 +43,7 @@ export async function findWrapperObstacle(init: InitCommand, probe: Probe): Prom
  * Clients expand variables in `plugin_cache_dir`, and print the path if they cannot open it. That shows the environment
  * behind any wrapper. They do not print it if the wrapper sets a plugin cache or another CLI configuration.
  */
-async function receivesSettings({ words: [program = '', first = ''] }: InitCommand, probe: Probe): Promise<boolean> {
+async function receivesSettings({ argv: [program = '', first = ''] }: InitCommand, probe: Probe): Promise<boolean> {
   const config = `${probe.env.TF_CLI_CONFIG_FILE}.probe`
   const env: NodeJS.ProcessEnv = {
     ...withoutAutomaticCache(probe.env),

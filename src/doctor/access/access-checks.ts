@@ -60,12 +60,12 @@ async function tryRoutes(
   signal: AbortSignal,
 ): Promise<Finding[]> {
   const distinct = uniqueBy(routes, ({ mirror, token, label }) => `${mirror.href} ${token?.value ?? label}`)
-  const tried = distinct.map(async ({ mirror, token, label, place }) => {
+  const tried = distinct.map(async ({ mirror, token, label, location }) => {
     const mode = await findAuthMode(mirror, signal)
     if (mode === undefined || mode === 'none') return []
     if (token !== undefined) return [await tryToken({ mirror, mode, token }, context, signal)]
     if (mode === 'optional') return []
-    const text = `${place}: ${mirror.href} needs a token, and neither this file nor TF_TOKEN_… has one for ${label}`
+    const text = `${location}: ${mirror.href} needs a token, and neither this file nor TF_TOKEN_… has one for ${label}`
     const remedy = `Add credentials "${label}", unless a credentials helper or credentials.tfrc.json provides them.`
     return [findingsAbout('client file').warning(text, remedy)]
   })

@@ -13,7 +13,7 @@ export interface ClientRoute {
   /** The base URL, without credentials. */
   readonly mirror: URL
   /** `FILE:LINE`. */
-  readonly place: string
+  readonly location: string
   /** The host whose credentials clients send on this route. */
   readonly label: string
   readonly token: ClientToken | undefined
@@ -21,7 +21,7 @@ export interface ClientRoute {
 
 /** The routes of a configuration, each with the token that clients send. */
 export function findRoutes(file: ClientFile): ClientRoute[] {
-  const { settings, place } = file
+  const { settings, formatLocation } = file
   const stored = findStoredTokens(file)
   const route = (text: string, line: number, origin?: string): ClientRoute[] => {
     const [, base = ''] =
@@ -29,12 +29,12 @@ export function findRoutes(file: ClientFile): ClientRoute[] {
     const url = URL.parse(base)
     if (url === null) return []
     const label = origin ?? url.host
-    const inUrl = readUrlToken(url, place(line))
+    const inUrl = readUrlToken(url, formatLocation(line))
     const named = stored.find(({ host }) => host === label)
     const header = named && { ...named, isUnderOrigin: origin !== undefined }
     // Clients prefer stored credentials to a password in the URL, and the mirror prefers the path to both.
     const token = inUrl?.isInPath ? inUrl : (header ?? inUrl)
-    return [{ mirror: withoutCredentials(url), place: place(line), label, token }]
+    return [{ mirror: withoutCredentials(url), location: formatLocation(line), label, token }]
   }
   const networkMirrors = settings.installations[0]?.methods.filter(({ kind }) => kind === 'network_mirror') ?? []
   return [
@@ -72,13 +72,17 @@ export function judgeCredentials(file: ClientFile): Finding[] {
 }
 
 /** `TF_TOKEN_…` variables and `credentials` blocks, in the order in which clients prefer them. */
-function findStoredTokens({ settings, place, context }: ClientFile): (ClientToken & { readonly host: string })[] {
+function findStoredTokens({
+  settings,
+  formatLocation,
+  context,
+}: ClientFile): (ClientToken & { readonly host: string })[] {
   const variables = Object.entries(context.env).flatMap(([source, value]) => {
     const name = /^TF_TOKEN_(.+)/.exec(source)?.[1]?.replaceAll('__', '-').replaceAll('_', '.')
     return name && value ? [{ host: normalize(name), value, source }] : []
   })
   const blocks = settings.credentials.flatMap(({ label, token, line }) =>
-    token ? [{ host: normalize(label), value: token, source: place(line) }] : [],
+    token ? [{ host: normalize(label), value: token, source: formatLocation(line) }] : [],
   )
   return [...variables, ...blocks]
 }

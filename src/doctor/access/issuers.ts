@@ -41,7 +41,8 @@ async function checkIssuer(config: IdentityConfig, issuers: Issuers, context: Ch
       stored ? report.warning(`${text}; keys from an earlier fetch stay in use`, remedy) : report.problem(text, remedy),
     )
   if (file === undefined && context.config.mode === 'sealed') {
-    if (context.otherUser !== undefined) return fallBack(report.closed(context.config.stateDir, context.otherUser))
+    if (context.otherUser !== undefined)
+      return fallBack(report.inaccessible(context.config.stateDir, context.otherUser))
     return reportUnavailable(`a sealed mirror does not fetch the keys of ${issuer}`, USE_FILE)
   }
   if (file === undefined && context.isOffline) return fallBack(report.skipped('no issuer is contacted (--offline)'))

@@ -36,7 +36,7 @@ export async function matchJwt(
     return { finding: report.problem(text, 'Have the issuer include fewer groups or roles.') }
   }
   const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
-  const decision = await new Identities(identities.map(withLoadedKeys), parts).decide(token)
+  const decision = await new Identities(identities.map(withLoadedKeys), parts).verify(token)
   const isRejected = decision?.result === 'undecided'
   const match = identities.find(({ config }) => config === decision?.identity && isAddressedTo(config, claims))
   if (decision === undefined || match === undefined) {

@@ -26,7 +26,7 @@ interface Target {
 
 interface Validation {
   readonly tls: BackendTls | 'invalid'
-  readonly refusal: Problem | undefined
+  readonly rejection: Problem | undefined
   readonly referenceProblem: Problem | undefined
 }
 
@@ -47,13 +47,13 @@ export class BackendTlsPolicies {
   }
 
   /** Undefined for plain HTTP. An invalid policy must fail requests, and never fall back to plain HTTP. */
-  tlsFor(service: Service, port: ServicePort): BackendTls | 'invalid' | undefined {
+  resolveTls(service: Service, port: ServicePort): BackendTls | 'invalid' | undefined {
     const policy = this.#findWinner(keyOf(service), port.name) ?? this.#findWinner(keyOf(service), undefined)
     return policy && this.#validate(policy).tls
   }
 
   /** Gives each policy one entry for each of our Gateways that routes to one of its Services. */
-  writeStatuses(gatewaysUsing: (service: string) => readonly Gateway[]): Write[] {
+  planStatusWrites(gatewaysUsing: (service: string) => readonly Gateway[]): Write[] {
     const { cluster, settings } = this.#input
     return cluster.backendTlsPolicies.flatMap((policy) => {
       const targets = listTargets(policy)
@@ -61,11 +61,11 @@ export class BackendTlsPolicies {
       const room = MAX_ANCESTORS - present.filter((each) => each.controllerName !== settings.controllerName).length
       const gateways = oldestFirst([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
       const desired = gateways.slice(0, room).map(({ metadata: { namespace, name } }) => {
-        const { refusal, referenceProblem } = this.#validate(policy)
+        const { rejection, referenceProblem } = this.#validate(policy)
         const targetProblem = targets.map((target) => this.#findTargetProblem(target)).find(Boolean)
         return {
           ancestorRef: { group: GATEWAY_GROUP, kind: 'Gateway', namespace, name },
-          conditions: [condition('Accepted', targetProblem ?? refusal), condition('ResolvedRefs', referenceProblem)],
+          conditions: [condition('Accepted', targetProblem ?? rejection), condition('ResolvedRefs', referenceProblem)],
         }
       })
       return writeStatus('backendtlspolicies', policy, {
@@ -113,7 +113,7 @@ function validate(cluster: Cluster, policy: BackendTlsPolicy): Validation {
       wellKnownCACertificates !== 'System' && { reason: 'Invalid', message: 'wellKnownCACertificates must be System' },
   ].find((problem) => problem !== false)
   const tls = rejection || referenceProblem ? 'invalid' : { servername: hostname, ...(ca && { ca }) }
-  return { tls, refusal: rejection, referenceProblem }
+  return { tls, rejection, referenceProblem }
 }
 
 function readCaCertificate(cluster: Cluster, policy: BackendTlsPolicy, reference: Reference): string | Problem {

@@ -40,7 +40,7 @@ export function createBackendResolver(cluster: Cluster, policies: BackendTlsPoli
 
     const endpoints = endpointsByPort.get(port) ?? listReadyEndpoints(cluster.endpointSlices.get(key) ?? [], port)
     endpointsByPort.set(port, endpoints)
-    const tls = policies.tlsFor(service, port)
+    const tls = policies.resolveTls(service, port)
     return { service: key, backend: tls === 'invalid' ? undefined : { endpoints, tls } }
   }
 }

@@ -40,7 +40,7 @@ export function reconcile(input: Round): Plan {
       ...serviceWrites,
       ...writeClassStatuses(input),
       ...services.flatMap((service) => writeGatewayStatus(input, service.gateway, service, countRoutes)),
-      ...policies.writeStatuses(gatewaysUsing),
+      ...policies.planStatusWrites(gatewaysUsing),
       ...routes.flatMap((route) => route.writes),
     ],
   }

@@ -235,7 +235,7 @@ export class AdminClient {
       body: upload?.source ?? content,
       agent: this.#agent,
       signal,
-      silenceMs: idleTimeoutMs,
+      idleTimeoutMs,
     }
     return await sendHttp(target, request).catch((error: TransportError) => {
       throw explainFailure(error, endpoint, trust)

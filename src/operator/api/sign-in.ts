@@ -39,7 +39,7 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
 function findOwnMirror({ name }: Endpoint): URL | undefined {
   const { hostname } = new URL(name)
   // With logins to several mirrors on one host, the last one may not be the one that is meant.
-  const text = process.env.TERRAMIRROR_URL || (LoginFile.countAt(hostname) > 1 ? '' : findDefaultUrl()) || ''
+  const text = process.env.TERRAMIRROR_URL || (LoginFile.countForHost(hostname) > 1 ? '' : findDefaultUrl()) || ''
   const isSameHost = URL.parse(text)?.hostname === hostname
   return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
 }

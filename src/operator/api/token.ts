@@ -28,7 +28,7 @@ export async function findToken(
   signedIn: Credentials | undefined,
 ): Promise<Credentials> {
   if (token !== undefined) return toCredentials(token, '--token')
-  if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isOurs: false })
+  if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isGenerated: false })
   const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
   if (fromEnvironment !== undefined && fromEnvironment !== '')
     return toCredentials(fromEnvironment, ADMIN_TOKEN_VARIABLE)
@@ -41,15 +41,18 @@ export async function findToken(
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token
   if (configured !== undefined) return toCredentials(configured, 'admin.token of the configuration')
-  return await readToken(file, { source: file, isOurs: true }).catch((error) => signedIn ?? Promise.reject(error))
+  return await readToken(file, { source: file, isGenerated: true }).catch((error) => signedIn ?? Promise.reject(error))
 }
 
 /** `isGenerated` is true for the file that the mirror creates itself. */
-async function readToken(file: string, { source, isOurs }: { source: string; isOurs: boolean }): Promise<Credentials> {
+async function readToken(
+  file: string,
+  { source, isGenerated }: { source: string; isGenerated: boolean },
+): Promise<Credentials> {
   const read = await loadText(file)
   if ('text' in read) return toCredentials(read.text.trim(), source)
   if (read.errno === undefined) throw wrongUse(`${source} ${read.problem}`)
-  throw new CommandError(isOurs ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
+  throw new CommandError(isGenerated ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
 }
 
 function explain(errno: string, file: string): string {

@@ -83,7 +83,7 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   if (layout && options.signKey !== undefined) throw wrongUse('a directory cannot be signed; leave out --layout mirror')
   const output: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(isPiped ? '-' : file)
   const signing = await openSigning(isPiped ? '-' : file, options)
-  const write = signing?.signWhile(output) ?? output
+  const write = signing?.wrapWriter(output) ?? output
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }

@@ -5,6 +5,6 @@ export interface JobDisplay extends Disposable {
   /** The job's newest state. */
   update(job: Job): void
   /** Receives the result of one item. Failures and repairs are shown immediately. */
-  item(item: JobItem): void
-  say(text: string): void
+  reportItem(item: JobItem): void
+  printMessage(text: string): void
 }

@@ -37,13 +37,13 @@ export class ProgressBars implements JobDisplay {
     this.#rate.add(job.progress.bytes, performance.now())
   }
 
-  item(item: JobItem): void {
+  reportItem(item: JobItem): void {
     if (!isTelling(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
-    this.say(formatItemResult(this.#job?.kind ?? 'warm', item))
+    this.printMessage(formatItemResult(this.#job?.kind ?? 'warm', item))
   }
 
-  say(text: string): void {
+  printMessage(text: string): void {
     for (const line of printable(text).split('\n')) this.#bars.log(`${line}${CLEAR_REST_OF_LINE}\n`)
     this.#bars.update()
   }

@@ -43,13 +43,13 @@ export class ProgressLines implements JobDisplay {
     this.#write(line)
   }
 
-  item(item: JobItem): void {
+  reportItem(item: JobItem): void {
     if (!isTelling(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
     this.#write(formatItemResult(this.#kind, item))
   }
 
-  say(text: string): void {
+  printMessage(text: string): void {
     this.#write(text)
   }
 

@@ -20,9 +20,11 @@ export async function printResult(
   finished: FinishedJob,
   { json, details = '' }: { readonly json: boolean; readonly details?: string },
 ): Promise<ExitCode> {
-  const { job, bad, isInterrupted } = finished
+  const { job, failedItems, isInterrupted } = finished
   const coverage = formatCoverage(job.coverage, `terramirror jobs show ${job.id}`)
-  await (json ? printJson({ ...job, items: bad, next: null }) : print(formatResult(finished) + details + coverage))
+  await (json
+    ? printJson({ ...job, items: failedItems, next: null })
+    : print(formatResult(finished) + details + coverage))
   return isInterrupted ? 130 : jobExitCode(job)
 }
 
@@ -31,7 +33,7 @@ export function jobExitCode(job: Job): ExitCode {
   return findJobFailure(job) === undefined ? 0 : 1
 }
 
-function formatResult({ job, bad: failures }: FinishedJob): string {
+function formatResult({ job, failedItems: failures }: FinishedJob): string {
   // These are listed as not covered, with the file that needs them.
   const listedAsNotCovered = new Set(job.coverage?.notCovered.map(({ item }) => item))
   const remaining = failures.filter(({ item }) => !listedAsNotCovered.has(item))

@@ -18,7 +18,7 @@ export interface WatchOptions {
 /** A finished job, with the items that failed. */
 export interface FinishedJob {
   readonly job: Job
-  readonly bad: readonly JobItem[]
+  readonly failedItems: readonly JobItem[]
   /** True if Ctrl-C canceled the job. */
   readonly isInterrupted: boolean
 }
@@ -30,17 +30,21 @@ export interface FinishedJob {
 export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {
   using display = openDisplay(options)
   const cancel = () => {
-    display.say(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
+    display.printMessage(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
     client
       .request({ method: 'DELETE', path: ['jobs', id], schema: Job })
-      .catch((error: CommandError) => display.say(`it could not be cancelled: ${error.message}`))
+      .catch((error: CommandError) => display.printMessage(`it could not be cancelled: ${error.message}`))
   }
   using interrupts = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()
   // Only the command that started a job cancels it.
   const isStarted = options.onInterrupt === 'cancel'
   const job = await showJob(client, id, { display, signal: interrupts.signal, isStarted })
   display[Symbol.dispose]()
-  return { job, bad: await listFailedItems(client, id), isInterrupted: interrupts.hasCome && job.state === 'cancelled' }
+  return {
+    job,
+    failedItems: await listFailedItems(client, id),
+    isInterrupted: interrupts.wasInterrupted && job.state === 'cancelled',
+  }
 }
 
 async function showJob(
@@ -50,9 +54,9 @@ async function showJob(
 ): Promise<Job> {
   let last: Job | undefined
   try {
-    const onLost = (reason: string) => display.say(`${reason}; trying again`)
+    const onLost = (reason: string) => display.printMessage(`${reason}; trying again`)
     for await (const { event, data } of followJob(client, id, { ...how, onLost })) {
-      if (event === 'item') display.item(data)
+      if (event === 'item') display.reportItem(data)
       else display.update(data)
       if (event === 'job') last = data
     }
@@ -76,6 +80,12 @@ async function listFailedItems(client: AdminClient, id: string): Promise<JobItem
 
 /** Bars on a terminal, and plain lines elsewhere. A quiet display shows only messages. */
 function openDisplay({ quiet }: WatchOptions): JobDisplay {
-  if (quiet) return { update: () => undefined, item: () => undefined, say: note, [Symbol.dispose]: () => undefined }
+  if (quiet)
+    return {
+      update: () => undefined,
+      reportItem: () => undefined,
+      printMessage: note,
+      [Symbol.dispose]: () => undefined,
+    }
   return process.stderr.isTTY && process.env.TERM !== 'dumb' ? new ProgressBars(process.stderr) : new ProgressLines()
 }

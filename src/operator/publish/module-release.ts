@@ -110,7 +110,7 @@ async function checkFiles(
   const uses = await findUses(await module.listTexts(), { files, missing, damaged })
   const mentioned: string[] = []
   for (const path of leftOut) {
-    const gitReason = selection.reasonOfGit(path)
+    const gitReason = selection.gitReasonToLeaveOut(path)
     // Excluding a file that git would leave out anyway confirms that the module works without it.
     const isConfirmed = reasons.get(path) === REASONS.excluded && gitReason !== undefined
     if (reasons.get(path) === gitReason) faults.set(path, UNVERSIONED)
@@ -168,7 +168,7 @@ function reportUndecidedFiles(leftOut: readonly LeftOut[], used: ReadonlySet<str
 /** Replaces links with their targets, as the mirror would. */
 function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseContent>; errors: string[] } {
   const usable = entries.filter((entry) => entry.kind !== 'other')
-  const layout = usable.length > 0 ? layOutTree(usable, { limits: LIMITS, singleFolder: false }) : undefined
+  const layout = usable.length > 0 ? layOutTree(usable, { limits: LIMITS, stripTopDirectory: false }) : undefined
   const files = new Map<string, ReleaseContent>()
   if (findEnclosingPath([...(layout?.files.keys() ?? [])]) !== '') {
     files.set(TOP_MARKER, { size: 0, executable: false, read: () => Readable.from([]) })

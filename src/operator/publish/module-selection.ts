@@ -39,7 +39,7 @@ export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
   /** Like `reasonToLeaveOut`, but considers only git. */
-  reasonOfGit(path: string): string | undefined
+  gitReasonToLeaveOut(path: string): string | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
   readonly entries: readonly ModuleEntry[]
   /** The tracked paths that are not checked out. */
@@ -108,7 +108,7 @@ export async function selectFiles(source: ModuleSource, options: ModuleOptions):
   )
   return {
     reasonToLeaveOut,
-    reasonOfGit: git.reasonToLeaveOut,
+    gitReasonToLeaveOut: git.reasonToLeaveOut,
     entries: git.checkout ? await restoreGitAttributes(git.checkout, source.entries) : source.entries,
     absent,
     errors: [

@@ -25,7 +25,7 @@ export interface Signing {
   readonly file: string
   readonly signer: Pick<ExportSigner, 'fingerprint' | 'userId'>
   /** Signs what `write` writes, and then writes the signature. */
-  signWhile(write: Write): Write
+  wrapWriter(write: Write): Write
 }
 
 /**
@@ -60,7 +60,7 @@ export async function openSigning(
   return {
     file,
     signer: { fingerprint: key.getFingerprint().toUpperCase(), userId: key.getUserIDs()[0] ?? '' },
-    signWhile: (write) => async (bytes) => {
+    wrapWriter: (write) => async (bytes) => {
       await write(signed(bytes))
       await writeSignature(Readable.from([Buffer.from(await signer.finish())]))
     },

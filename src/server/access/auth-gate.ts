@@ -20,7 +20,7 @@ export interface AuthGateParts {
   readonly auth: AuthConfig
   readonly isStrict: boolean
   /** The view of a named policy, or of the global policy alone. */
-  readonly viewOf: (policy: string | undefined) => View
+  readonly getPolicyView: (policy: string | undefined) => View
   readonly links: SignedLinks
   /** Undefined if no OIDC identities are configured. */
   readonly identities: Identities | undefined
@@ -52,9 +52,9 @@ export class AuthGate implements Gate {
   readonly #jwts = new LRUCache<string, { caller: Caller; validUntil: number }>({ max: MAX_CACHED_JWTS })
 
   constructor(parts: AuthGateParts) {
-    const { auth, viewOf } = parts
+    const { auth, getPolicyView } = parts
     this.#parts = parts
-    this.anonymous = auth.anonymous === 'refuse' ? undefined : { fields: {}, view: viewOf(auth.anonymous) }
+    this.anonymous = auth.anonymous === 'refuse' ? undefined : { fields: {}, view: getPolicyView(auth.anonymous) }
     for (const [name, token] of Object.entries(auth.tokens)) {
       this.#tokens.set(token.sha256, this.#addAccount({ ...token, name, fingerprint: token.sha256 }, token.policy))
     }
@@ -106,7 +106,7 @@ export class AuthGate implements Gate {
   }
 
   async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
-    const decision = await identities.decide(token, requiredIdentity)
+    const decision = await identities.verify(token, requiredIdentity)
     if (decision === undefined) return this.#handleUnknownToken(token, requiredIdentity)
     if (decision.result === 'yes') {
       const caller = this.#createIdentityCaller(decision.identity, decision.holder)
@@ -146,8 +146,8 @@ export class AuthGate implements Gate {
   }
 
   #addAccount(owner: Omit<Account, 'caller'>, policy: string | undefined): Account {
-    const { viewOf, links } = this.#parts
-    const view = viewOf(policy)
+    const { getPolicyView, links } = this.#parts
+    const view = getPolicyView(policy)
     const caller: Caller = {
       fields: { caller: owner.name },
       view: { ...view, id: `${view.id}/${owner.name}` },

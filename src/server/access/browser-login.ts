@@ -88,8 +88,8 @@ export class OidcBrowserLogin implements BrowserLogin {
       .catch((error: Error) => Promise.reject(toSignInError(error, identity.issuer)))
     const isOurs = resembles(attempt(() => decodeJwt(accessToken))?.aud, identity.audience)
     // An ID token is issued for the client that requested it, and the grant has checked that.
-    const byId = await identities.decide(idToken, undefined, identity.audience)
-    const decisions = [byId, isOurs ? await identities.decide(accessToken) : undefined]
+    const byId = await identities.verify(idToken, undefined, identity.audience)
+    const decisions = [byId, isOurs ? await identities.verify(accessToken) : undefined]
     // A claim may be in only one of the two tokens, so use the first identity that either token reaches.
     for (const account of this.accounts) {
       const reached = decisions.filter((each) => each?.identity === account.identity)

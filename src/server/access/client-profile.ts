@@ -54,7 +54,7 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
 export async function allowsDirectDownload(
   view: View,
   item: ItemVersion,
-  { config, cachedModules, fleet }: { config: Config; cachedModules: CachedModules; fleet: FleetModules | undefined },
+  { config, moduleStore, fleet }: { config: Config; moduleStore: CachedModules; fleet: FleetModules | undefined },
 ): Promise<boolean> {
   const key = findOriginKey(Object.keys(config.origins), item.address.hostname)
   const { filesystem, networkMirror, allowedHosts } = config.origins[key ?? ''] ?? {}
@@ -63,8 +63,8 @@ export async function allowsDirectDownload(
   const isUnknown = async () =>
     item.kind === 'provider' ||
     !(
-      (await cachedModules.recall(item)) ??
-      (await cachedModules.recallOtherSpelling(item)) ??
+      (await moduleStore.findIncludingRemoved(item)) ??
+      (await moduleStore.findCaseVariant(item)) ??
       (await fleet?.find(item))
     )
   return (await findVisible(view, item, isUnknown)) === true

@@ -41,7 +41,7 @@ export class Identities {
    * to the token's own audiences. Some providers omit claims from a renewed token, so no identity after the `required`
    * one is accepted.
    */
-  async decide(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
+  async verify(token: string, required?: string, audience?: string): Promise<Decision | undefined> {
     const claims = attempt(() => decodeJwt(token))
     const isForUs = this.#identities.some(({ config }) => resembles(claims?.aud, config.audience))
     if (!claims || (claims.iss ? typeof claims.iss !== 'string' : !isForUs || !this.#parts.isStrict)) return undefined

@@ -53,7 +53,7 @@ export class Issuers {
    * Reads the files that the identities refer to, without connecting to any issuer.
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED`
    */
-  async open(all: readonly IdentityConfig[], isStrict = false): Promise<Identities> {
+  async createVerifier(all: readonly IdentityConfig[], isStrict = false): Promise<Identities> {
     const identities: Identity[] = []
     for (const config of all) {
       const sibling = identities.find((each) => sourceOf(each.config) === sourceOf(config))
@@ -81,7 +81,7 @@ export class Issuers {
   }
 
   /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
-  offerLogin({ login, identities }: AuthConfig): LoginOffer | undefined {
+  createLoginDiscovery({ login, identities }: AuthConfig): LoginOffer | undefined {
     const { now, log } = this.#parts
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login === undefined || identity === undefined) return undefined

@@ -50,7 +50,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
   app.use(
     recordRoute,
     awaitDeferredResponse,
-    auditChanges({ ...parts, actionOf: createActionLookup(app) }),
+    auditChanges({ ...parts, findAction: createActionLookup(app) }),
     enforceRole,
   )
   app.use(except([`${ADMIN_BASE}/import`, PUBLISH_PATH], limitBodies()))

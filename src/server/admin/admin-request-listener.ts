@@ -29,14 +29,14 @@ export function createAdminRequestListener(
   { operators, audit, observer, proxies, log }: AdminRequestListenerParts,
 ): RequestListener {
   return createRequestListener(app, {
-    account: accountForAdmin({ observer, log }),
+    recorder: accountForAdmin({ observer, log }),
     proxies,
-    async findRefusal(incoming) {
+    async findRejection(incoming) {
       const { id: requestId, fields } = exchangeOf(incoming)
       const caller = await operators.authenticate(incoming)
       if ('name' in caller && caller.name) fields.operator = caller.name
       if (!('refusal' in caller)) return findHostileTarget(withoutImportQuery(incoming.url ?? ''))
-      observer.tokenRefused(caller.refusal)
+      observer.tokenRejected(caller.refusal)
       void audit.recordUnauthorized({
         client: clientOf(incoming),
         requestId,
@@ -56,10 +56,10 @@ function withoutImportQuery(url: string): string {
 export function accountForAdmin({
   observer,
   log,
-}: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['account'] {
+}: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['recorder'] {
   return {
     end(exchange, ending) {
-      observer.adminAnswered({ route: exchange.route, status: ending.status, seconds: secondsOf(exchange) })
+      observer.adminRequestEnded({ route: exchange.route, status: ending.status, seconds: secondsOf(exchange) })
       logRequest(log, exchange, ending)
     },
   }

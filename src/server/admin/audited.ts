@@ -21,7 +21,7 @@ export interface AuditParts {
   readonly audit: AuditLog
   readonly observer: AdminObserver
   /** Returns the operation ID for a method and path, or undefined if there is no such operation. */
-  readonly actionOf: (method: string, path: string) => string | undefined
+  readonly findAction: (method: string, path: string) => string | undefined
 }
 
 /**
@@ -29,12 +29,12 @@ export interface AuditParts {
  * change that cannot be recorded is reported as a failure, although it was made. An export continues, so that data can
  * be rescued from a full disk.
  */
-export function auditChanges({ audit, observer, actionOf }: AuditParts): MiddlewareHandler<AdminEnv> {
+export function auditChanges({ audit, observer, findAction }: AuditParts): MiddlewareHandler<AdminEnv> {
   return async (context, next) => {
     await next()
     const { incoming } = context.env
     const { change, route } = context.var
-    const action = actionOf(context.req.method, route)
+    const action = findAction(context.req.method, route)
     if (action === undefined || !(change.isChange || action === 'export')) return
     const { id, error } = exchangeOf(incoming)
     const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'

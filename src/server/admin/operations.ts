@@ -81,7 +81,7 @@ export interface Operations {
         statistics(signal: AbortSignal): Promise<FleetStatistics>
       }
     | undefined
-  readonly stock: {
+  readonly cacheListing: {
     listPackages(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedPackage>>>
     listModules(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedModule>>>
   }
@@ -130,7 +130,7 @@ export interface Operations {
      * @throws MirrorError `REQUEST_INVALID` if the input is not a complete export, `EXPORT_UNVERIFIED`, or any error
      *   from `archive`
      */
-    take(
+    importArchive(
       archive: AsyncIterable<Uint8Array>,
       signal: AbortSignal,
       options: {

@@ -88,7 +88,7 @@ const hidden = createRoute({
 type ListQuery = z.output<typeof PackageQuery | typeof ModuleQuery>
 type Parts = Pick<
   Operations,
-  'replica' | 'fleet' | 'stock' | 'withPublished' | 'statistics' | 'origins' | 'explain' | 'policy'
+  'replica' | 'fleet' | 'cacheListing' | 'withPublished' | 'statistics' | 'origins' | 'explain' | 'policy'
 >
 
 /** What is cached, and why: `/packages`, `/modules`, `/stats`, `/origins`, `/explain`, `/policy`. */
@@ -100,7 +100,7 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
     const selection = toListingQuery(lowercaseFilters(kind, query))
     const shared = await fleetFor(query)?.list(kind, selection, signal)
     const cached: ListPage<{ item: string }> =
-      shared ?? (await parts.stock[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
+      shared ?? (await parts.cacheListing[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
     const details = query.details === 'true'
     const all =
       query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind, details }) : undefined

@@ -89,7 +89,7 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
     const { change } = context.var
     const { layout, signature } = context.req.valid('query')
     if (signature !== undefined) incoming.once('end', () => incoming.socket.setTimeout(SIGNED_IMPORT_MS))
-    const result = await parts.import.take(bodyOf(incoming), context.req.raw.signal, {
+    const result = await parts.import.importArchive(bodyOf(incoming), context.req.raw.signal, {
       layout,
       signature: signature === undefined ? undefined : Buffer.from(signature),
       onVerified(signer) {

@@ -10,7 +10,7 @@ import type { Objection } from '../policy/policy.ts'
 /** Fetching and verifying. */
 export interface MirrorObserver {
   /** One platform of a release was accepted by this rule, or its metadata or archive was rejected with this code. */
-  judged(result: Authentication['rule'] | ErrorCode): void
+  verificationEnded(result: Authentication['rule'] | ErrorCode): void
   /**
    * An origin offered different bytes for a frozen version, and they were rejected. `kept` is the version's name if
    * clients still get its first copy.
@@ -23,7 +23,7 @@ export interface MirrorObserver {
 /** What policies hide. */
 export interface PolicyObserver {
   /** A caller requested something that a policy hides, or would hide. */
-  objected(violation: Objection): void
+  policyViolated(violation: Objection): void
 }
 
 /** Why a file was evicted: it was unused, or an orphan, to which no record refers. */
@@ -34,7 +34,7 @@ export interface SpaceObserver {
   /** An item or an orphan was deleted. `bytes` is the freed disk space, or 0 if another item shares the blob. */
   evicted(eviction: { readonly reason: EvictionReason; readonly bytes: number }): void
   /** A download was rejected with `STORAGE_FULL`, because nothing could be evicted for it. */
-  spaceRefused(): void
+  rejectedForSpace(): void
 }
 
 export type ObservedJobState = 'queued' | 'running' | 'done' | 'failed' | 'cancelled'
@@ -44,7 +44,7 @@ export interface JobObserver {
   /**
    * A job changed its state. `from` is missing for a new job, and for each unfinished job of an earlier process.
    */
-  jobMoved(change: {
+  jobStateChanged(change: {
     readonly kind: 'warm' | 'verify'
     readonly from?: ObservedJobState | undefined
     readonly to: ObservedJobState

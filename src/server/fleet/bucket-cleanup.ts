@@ -42,7 +42,7 @@ export class BucketCleanup {
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
     const orphanedBefore = store.bucket.now() - ORPHAN_AGE_MS
-    const blobs = await store.waits.patiently(() => Array.fromAsync(store.blobs.list()))
+    const blobs = await store.waits.retryUntilOutageTimeout(() => Array.fromAsync(store.blobs.list()))
     let { index } = await indexCache.current()
     if (!index.isComplete)
       log.warn(
@@ -57,7 +57,7 @@ export class BucketCleanup {
     }
     const isOld = ({ modifiedAt }: Pick<BlobObject, 'modifiedAt'>): boolean => modifiedAt < orphanedBefore
     const findKept = (among: readonly BlobObject[]): Set<BlobObject> => {
-      const [isNeeded, { isComplete }] = [index.findNeeded(), index]
+      const [isNeeded, { isComplete }] = [index.createReferenceCheck(), index]
       return new Set(
         among.filter(
           (each) => isNeeded(each.digest) || !(releasedDigests.has(each.digest) || (isComplete && isOld(each))),
@@ -70,8 +70,8 @@ export class BucketCleanup {
       index = (await indexCache.current()).index
       const needed = findKept(candidates)
       // Older replicas ignore announced deletions. Instead, they upload an old blob again before writing its record.
-      await each(candidates.filter(isOld), { atOnce: CONCURRENCY, signal }, async (object) => {
-        const stored = await store.waits.patiently(() => store.bucket.stat(object.name))
+      await each(candidates.filter(isOld), { concurrency: CONCURRENCY, signal }, async (object) => {
+        const stored = await store.waits.retryUntilOutageTimeout(() => store.bucket.stat(object.name))
         if (stored !== undefined && !isOld(stored)) needed.add(object)
       })
       return needed
@@ -102,7 +102,7 @@ export class BucketCleanup {
     if (limits === undefined) return void (await this.deleteBlobs())
     const { maxSize = Infinity, maxAge = Infinity } = limits
     const { index, sizes } = await this.deleteBlobs()
-    await usage.begin()
+    await usage.startTracking()
     await sharedPins.readAll()
     const now = store.bucket.now()
     let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
@@ -145,18 +145,19 @@ export class BucketCleanup {
         for (const digest of bundles) released.add(digest)
         return
       }
-      const claim = (item: { name: string; digest: string }) => item.name === name && Boolean(released.add(item.digest))
-      await forAddress(kinds, id).purge(id.version, { forget: false, claim })
+      const selectItem = (item: { name: string; digest: string }) =>
+        item.name === name && Boolean(released.add(item.digest))
+      await forAddress(kinds, id).purge(id.version, { forget: false, selectItem })
     }
     for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
-        each(items, { atOnce: CONCURRENCY, signal }, async (item) => {
-          await store.waits.patiently(() => evict(item)).catch(skipInvalid)
+        each(items, { concurrency: CONCURRENCY, signal }, async (item) => {
+          await store.waits.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalid)
           log.info({ item }, 'evicted an item from the bucket')
         })
       const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]
       // The purge of a repository announces itself.
-      await (kind === undefined ? evictAll() : store.changes.announcing(kinds[kind].topic, versions, evictAll))
+      await (kind === undefined ? evictAll() : store.changes.withAnnouncement(kinds[kind].topic, versions, evictAll))
     }
     await this.deleteBlobs(released)
   }

@@ -59,7 +59,7 @@ export class BucketIndex {
   }
 
   /** Returns a function that checks whether any record references a blob. */
-  findNeeded(): (digest: string) => boolean {
+  createReferenceCheck(): (digest: string) => boolean {
     const others = new Set([...this.#otherBlobs.values()].flat())
     return (digest) => others.has(digest) || this.items.ownersOf(digest as Sha256).length > 0
   }
@@ -86,7 +86,7 @@ export class BucketIndex {
     this.listingMs = performance.now() - startedAt
     // A listing may lack the newest records, so only a read shows that one is gone.
     const keys = [...changed, ...Array.from(gone, (name) => name.split('\0'))]
-    await each(keys, { atOnce: CONCURRENT_READS, signal }, async (key) => {
+    await each(keys, { concurrency: CONCURRENT_READS, signal }, async (key) => {
       const before = this.#entries.get(key.join('\0'))
       const state = await records.inspect(key)
       if (this.#entries.get(key.join('\0')) === before) this.#apply(key, state)
@@ -94,7 +94,7 @@ export class BucketIndex {
     })
     if (this.#unsaved >= Math.max(MIN_UNSAVED, this.#entries.size / 20)) {
       this.#unsaved = 0
-      this.#store.waits.later('save the index of the bucket', this.#save())
+      this.#store.waits.runInBackground('save the index of the bucket', this.#save())
     }
   }
 

@@ -31,7 +31,7 @@ export class BundleRemoval {
     const objects: { name: string; digest: string }[] = []
     for (const digest of digests) objects.push(...(await Array.fromAsync(blobs.list(digest))))
     await blobs.delete(objects, async () => {
-      const referenced = await waits.patiently(() => this.#findReferenced())
+      const referenced = await waits.retryUntilOutageTimeout(() => this.#findReferenced())
       return new Set(objects.filter(({ digest }) => referenced.has(digest)))
     })
   }
@@ -39,15 +39,19 @@ export class BundleRemoval {
   async #findReferenced(): Promise<Set<string>> {
     const { records } = this.#store
     const referenced = new Set<string>()
-    await each(records.scan(['git']), { atOnce: CONCURRENT_READS, signal: this.#shutdown }, async ({ key, etag }) => {
-      const cacheKey = (state: string): string => `${key.join('/')} ${state.replaceAll('"', '')}`
-      const known = this.#referencedDigests.get(cacheKey(etag))
-      if (known !== undefined) return void referenced.add(known)
-      const state = await records.inspect(key)
-      const digest = BundleReferenceSchema.safeParse(state?.content).data?.bundle.digest ?? ''
-      referenced.add(digest)
-      if (state !== undefined) this.#referencedDigests.set(cacheKey(state.etag), digest)
-    })
+    await each(
+      records.scan(['git']),
+      { concurrency: CONCURRENT_READS, signal: this.#shutdown },
+      async ({ key, etag }) => {
+        const cacheKey = (state: string): string => `${key.join('/')} ${state.replaceAll('"', '')}`
+        const known = this.#referencedDigests.get(cacheKey(etag))
+        if (known !== undefined) return void referenced.add(known)
+        const state = await records.inspect(key)
+        const digest = BundleReferenceSchema.safeParse(state?.content).data?.bundle.digest ?? ''
+        referenced.add(digest)
+        if (state !== undefined) this.#referencedDigests.set(cacheKey(state.etag), digest)
+      },
+    )
     return referenced
   }
 }

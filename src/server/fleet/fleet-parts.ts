@@ -37,7 +37,7 @@ export interface FleetParts {
    */
   readonly releaseBlob: (digest: string) => void
   /** Call it when an item was cached. Runs `SharedVersionLists.cacheList` in the background. */
-  readonly rememberVersions: (item: ItemAddress) => void
+  readonly cacheVersionList: (item: ItemAddress) => void
   readonly metadata: MetadataCache
   readonly observer: MirrorObserver
   readonly shutdown: AbortSignal
@@ -49,7 +49,7 @@ export interface VersionPurge {
   /** With `forget`, replicas remove pinned copies too. */
   readonly overrulesPins?: boolean
   /** Called with each item, possibly several times. Returns false to keep the item. */
-  readonly claim: (item: Pick<CachedItem, 'name' | 'digest' | 'size'>) => boolean
+  readonly selectItem: (item: Pick<CachedItem, 'name' | 'digest' | 'size'>) => boolean
 }
 
 /**

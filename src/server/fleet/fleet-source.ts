@@ -66,8 +66,9 @@ export class FleetSource implements RepositorySource {
     }
     // In the background, because a running clone must not delay other changes.
     store.changes.follow(GIT_TOPIC, {
-      changed: async (name) => store.waits.later(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
-      changedAll: async () => store.waits.later('follow changes of git repositories', syncAll()),
+      changed: async (name) =>
+        store.waits.runInBackground(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
+      changedAll: async () => store.waits.runInBackground('follow changes of git repositories', syncAll()),
     })
   }
 
@@ -92,9 +93,9 @@ export class FleetSource implements RepositorySource {
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
     const { waits } = this.#parts.store
     const list = (): Promise<string[]> => this.#shared.list(host)
-    if (isRequired) return await this.#listings.run(host, () => waits.patiently(list)).done
+    if (isRequired) return await this.#listings.run(host, () => waits.retryUntilOutageTimeout(list)).done
     try {
-      return await waits.within(OPTIONAL_LIST_TIMEOUT_MS, list)
+      return await waits.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, list)
     } catch (error) {
       if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
       throw error
@@ -109,11 +110,11 @@ export class FleetSource implements RepositorySource {
     const { store, sources } = this.#parts
     const update = { ...request, address, seen: await this.#readForRequest(address, request, signal), signal }
     // The next bundle must keep the commits that were just pinned at another replica.
-    if (request.by === 'operator') await store.waits.patiently(() => this.syncPins(), signal)
+    if (request.by === 'operator') await store.waits.retryUntilOutageTimeout(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
     if (request.by === 'operator') await this.#share(update)
     else
-      store.waits.later(
+      store.waits.runInBackground(
         'upload a git bundle',
         this.#bundles.publish(address, { ...update, maxAgeMs: MIN_BUNDLE_INTERVAL_MS }),
       )
@@ -136,7 +137,7 @@ export class FleetSource implements RepositorySource {
   }
 
   async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepository> {
-    const seen = await this.#parts.store.waits.patiently(() => this.#shared.read(address), signal)
+    const seen = await this.#parts.store.waits.retryUntilOutageTimeout(() => this.#shared.read(address), signal)
     await this.#apply(address, seen)
     return seen
   }
@@ -153,7 +154,7 @@ export class FleetSource implements RepositorySource {
     const { store, copies } = this.#parts
     if (request.accepted !== undefined) return (await this.#read(address, signal).catch(skipInvalid)) ?? UNKNOWN
     if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
-    const seen = await store.waits.firmly(() => this.#shared.read(address))
+    const seen = await store.waits.retryWithin(() => this.#shared.read(address))
     await this.#apply(address, seen)
     return seen
   }
@@ -183,7 +184,7 @@ export class FleetSource implements RepositorySource {
   }
 
   async #importBundle({ address, seen, signal }: Update): Promise<boolean> {
-    return await this.#bundles.take(address, seen, await this.#options({ address, seen, signal }))
+    return await this.#bundles.importBundle(address, seen, await this.#options({ address, seen, signal }))
   }
 
   async #options(update: Update): Promise<UpdateOptions> {
@@ -202,7 +203,7 @@ export class FleetSource implements RepositorySource {
     const { store, renames } = this.#parts
     await renames.write(address, to)
     if (!isDeepStrictEqual(to, seen.renamedTo))
-      await store.waits.patiently(() => this.#shared.rename(address, to), signal)
+      await store.waits.retryUntilOutageTimeout(() => this.#shared.rename(address, to), signal)
   }
 
   /** Applies what other replicas have recorded. */
@@ -216,14 +217,15 @@ export class FleetSource implements RepositorySource {
     const { store, shutdown: signal } = this.#parts
     const result = await this.#shared.applyPurge(address, seen)
     if (result !== 'kept') return result
-    store.waits.later('put a pinned git repository back', this.#share({ address, seen, signal }))
+    store.waits.runInBackground('put a pinned git repository back', this.#share({ address, seen, signal }))
     return 0
   }
 
   async #freeze({ address, seen, accepted, signal }: Update, proposed: ReleaseTags): Promise<ReleaseTags> {
     const { store, tags } = this.#parts
     const add = (): Promise<SharedRepository> => this.#shared.add(address, proposed, { seen, accepted })
-    const record = accepted === undefined && hasAll(seen, proposed) ? seen : await store.waits.patiently(add, signal)
+    const record =
+      accepted === undefined && hasAll(seen, proposed) ? seen : await store.waits.retryUntilOutageTimeout(add, signal)
     const releases = new Map([...proposed, ...(await this.#shared.merge(address, record))])
     await tags.write(address, releases)
     return releases
@@ -232,7 +234,10 @@ export class FleetSource implements RepositorySource {
   /** Makes an operator's change available to all replicas. */
   async #share({ address, seen, accepted, signal }: Update): Promise<void> {
     const { waits, changes } = this.#parts.store
-    const isNew = await waits.patiently(() => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }), signal)
+    const isNew = await waits.retryUntilOutageTimeout(
+      () => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }),
+      signal,
+    )
     if (isNew || accepted !== undefined) await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
   }
 }

@@ -47,7 +47,7 @@ export class IndexCache {
       this.#index ??= new BucketIndex(this.#store, this.#kinds)
       const [index, indexedAt] = [this.#index, bucket.now()]
       this.#triedAt = performance.now()
-      await waits.patiently(async () => {
+      await waits.retryUntilOutageTimeout(async () => {
         await index.update(this.#shutdown)
         await this.#usage.load()
       })
@@ -67,7 +67,7 @@ export class IndexCache {
     const { listingMs } = view.index
     if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, PAUSE_FACTOR * listingMs)) return view
     const updating = update()
-    waits.later('update the index of the bucket', updating)
+    waits.runInBackground('update the index of the bucket', updating)
     if (listingMs < FAST_LISTING_MS) await settledWithin(updating, 2 * FAST_LISTING_MS)
     return this.#view ?? view
   }

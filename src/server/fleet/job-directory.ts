@@ -15,7 +15,7 @@ const WATCH_EVERY_MS = 500
 /** A job of any replica, as the last listing showed it. */
 export interface ListedJob extends Pick<SharedJob, 'job' | 'owner'> {
   /** The minimum time since the job's record was last written, on this replica's monotonic clock. */
-  readonly silentForMs: number
+  readonly unchangedForMs: number
 }
 
 /** Reads the jobs of all replicas from the bucket. Every method throws MirrorError `BUCKET_*`. */
@@ -36,7 +36,7 @@ export class JobDirectory {
     const seen: typeof before = new Map()
     await each(
       await records.list(['jobs']),
-      { atOnce: CONCURRENT_READS, signal: this.#closing },
+      { concurrency: CONCURRENT_READS, signal: this.#closing },
       async ({ key, etag }) => {
         const known = before.get(key.join('/'))
         if (known?.etag === etag) return void seen.set(key.join('/'), known)
@@ -50,7 +50,9 @@ export class JobDirectory {
     )
     this.#seen = seen
     return [...seen.values()]
-      .flatMap(({ shared, since }) => (shared === undefined ? [] : [{ ...shared, silentForMs: requestedAt - since }]))
+      .flatMap(({ shared, since }) =>
+        shared === undefined ? [] : [{ ...shared, unchangedForMs: requestedAt - since }],
+      )
       .sort((a, b) => (a.job.id < b.job.id ? 1 : -1))
   }
 
@@ -75,7 +77,7 @@ export class JobDirectory {
     let job: Job = (await this.get(id)).job
     yield { event: 'job', data: job }
     while (!isFinal(job.state) && (await sleep(WATCH_EVERY_MS, true, { signal }).catch(() => false))) {
-      const shared = await this.#store.waits.patiently(() => this.get(id), signal)
+      const shared = await this.#store.waits.retryUntilOutageTimeout(() => this.get(id), signal)
       const entries = await readPieces(
         this.#store,
         id,
@@ -94,8 +96,8 @@ export class JobDirectory {
   /** Deletes the finished jobs in `listed` that exceed the retention limits. */
   async prune(listed: readonly ListedJob[]): Promise<void> {
     const { records, bucket } = this.#store
-    for (const [place, { job }] of listed.filter(({ job }) => isFinal(job.state)).entries()) {
-      if (!isExpired(job, { place, now: bucket.now() })) continue
+    for (const [rank, { job }] of listed.filter(({ job }) => isFinal(job.state)).entries()) {
+      if (!isExpired(job, { rank, now: bucket.now() })) continue
       for (const { key } of await records.list(['journals', job.id])) await records.delete(key)
       await records.delete(['jobs', job.id])
     }

@@ -18,7 +18,7 @@ export function shareModules(sync: ModuleSync, { store }: Pick<FleetParts, 'stor
       exchange: (version) => sync.exchange({ address, version }),
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
       purge: (version, purge) => sync.purge({ address, version }, purge),
-      publish: ({ version }) => store.waits.patiently(() => sync.exchange({ address, version })),
+      publish: ({ version }) => store.waits.retryUntilOutageTimeout(() => sync.exchange({ address, version })),
       isPurged: async ({ version }) => (await sync.read({ address, version }))?.purged === true,
     }),
   }

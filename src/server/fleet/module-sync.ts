@@ -30,7 +30,7 @@ export type SharedModule = z.infer<typeof SharedModule>
 const FORGOTTEN_MODULE: SharedModule = { record: null, purged: true, overrules: true }
 
 export interface ModuleSyncParts extends FleetParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
 }
 
 /**
@@ -75,7 +75,7 @@ export class ModuleSync implements ChangeFollower {
    * Offers a fetched module to the fleet, and returns the record to serve. `requestedAt` is the `performance.now()` of
    * the first attempt.
    */
-  keep(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
+  record(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
     const change = async (current: SharedModule | undefined) => {
@@ -105,7 +105,7 @@ export class ModuleSync implements ChangeFollower {
 
   /** Makes sure that the bucket has a cached version, or removes it here if the fleet has replaced or purged it. */
   exchange(id: ModuleId): Promise<void> {
-    const { store, cachedModules } = this.#parts
+    const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
       const offer = async (current: SharedModule | undefined) => {
         if (current === undefined) return await this.#uploadLocalCopy(id)
@@ -115,7 +115,7 @@ export class ModuleSync implements ChangeFollower {
         return own ? nextSharedRecord(current, own, undefined) : undefined
       }
       const shared = await store.records.update(keyOf(id), SharedModule, offer)
-      const own = shared && (await this.#applySharedRecord(id, shared)) && (await cachedModules.find(id))
+      const own = shared && (await this.#applySharedRecord(id, shared)) && (await moduleStore.find(id))
       if (own) await this.#ensureStored(id, own)
     })
   }
@@ -129,7 +129,7 @@ export class ModuleSync implements ChangeFollower {
         // Do not restore a version that was forgotten or unpublished meanwhile.
         const change = (current?: SharedModule) =>
           own && current?.record !== null ? { ...own, overrules: true } : undefined
-        await waits.patiently(() => records.update(keyOf(id), SharedModule, change, { repair: true }))
+        await waits.retryUntilOutageTimeout(() => records.update(keyOf(id), SharedModule, change, { repair: true }))
         if (own?.record) await this.#ensureStored(id, own.record)
       })
     await this.pull(id).catch((error: unknown) => skipInvalid(error) ?? overrule())
@@ -142,10 +142,10 @@ export class ModuleSync implements ChangeFollower {
    * Purges a version from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  purge(id: ModuleId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
-    const { store, cachedModules } = this.#parts
+  purge(id: ModuleId, { forget, overrulesPins, selectItem }: VersionPurge): Promise<boolean> {
+    const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
-      const own = (await cachedModules.find(id)) ?? null
+      const own = (await moduleStore.find(id)) ?? null
       if (own === null && !overrulesPins && (await store.records.etag(keyOf(id))) === undefined) return false
       const change = (current: SharedModule | undefined) => {
         // In every Terramirror release, a pin protects a copy from `purged`, but not from `overrules`.
@@ -153,7 +153,7 @@ export class ModuleSync implements ChangeFollower {
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
         const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
-        if (!states.every((state) => claim({ name: formatModuleName(id), ...state }))) return undefined
+        if (!states.every((state) => selectItem({ name: formatModuleName(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
@@ -165,13 +165,14 @@ export class ModuleSync implements ChangeFollower {
 
   async changed(name: string): Promise<void> {
     const id = parseItemName(name)
-    if (id?.kind === 'module' && (await this.#parts.cachedModules.recall(id)) !== undefined) await this.exchange(id)
+    if (id?.kind === 'module' && (await this.#parts.moduleStore.findIncludingRemoved(id)) !== undefined)
+      await this.exchange(id)
   }
 
   async changedAll(): Promise<void> {
-    const { cachedModules } = this.#parts
-    for await (const address of cachedModules.modules()) {
-      for (const version of await cachedModules.cachedVersions(address))
+    const { moduleStore } = this.#parts
+    for await (const address of moduleStore.modules()) {
+      for (const version of await moduleStore.cachedVersions(address))
         await this.exchange({ address, version }).catch(skipInvalid)
     }
   }
@@ -182,8 +183,8 @@ export class ModuleSync implements ChangeFollower {
 
   /** Uploads this replica's archive, and returns a bucket record for it. */
   async #uploadLocalCopy(id: ModuleId): Promise<SharedModule | undefined> {
-    const { store, cachedModules } = this.#parts
-    const record = await cachedModules.find(id)
+    const { store, moduleStore } = this.#parts
+    const record = await moduleStore.find(id)
     return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
       ? { record, purged: false, overrules: false }
       : undefined
@@ -192,33 +193,33 @@ export class ModuleSync implements ChangeFollower {
   /** Call it after the record was written or read. False if neither the bucket nor this replica has the archive. */
   async #ensureStored(id: ModuleId, { state: { digest } }: ModuleRecord): Promise<boolean> {
     const { store, releaseBlob } = this.#parts
-    const result = await store.blobs.secure(digest)
+    const result = await store.blobs.ensureStored(digest)
     if (result === 'uploaded' && (await this.read(id))?.purged) releaseBlob(digest)
     return result !== 'lost'
   }
 
   async #cacheLocally(id: ModuleId, record: ModuleRecord, earlierDigest?: Sha256): Promise<ModuleRecord | undefined> {
-    const { store, cachedModules, holds, rememberVersions } = this.#parts
+    const { store, moduleStore, holds, cacheVersionList } = this.#parts
     const digests = statesOf(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined
     if (earlierDigest !== undefined && digests.includes(earlierDigest)) await store.blobs.download(earlierDigest)
-    using version = await cachedModules.lock(id)
-    if (version.items.length === 0 || !isDeepStrictEqual(version.recalled, record)) await version.save(record)
-    rememberVersions({ kind: 'module', address: id.address })
+    using version = await moduleStore.lock(id)
+    if (version.items.length === 0 || !isDeepStrictEqual(version.existing, record)) await version.save(record)
+    cacheVersionList({ kind: 'module', address: id.address })
     return record
   }
 
   /** Discards a copy that the fleet has purged or replaced. False if this replica keeps conflicting files. */
   async #applySharedRecord(id: ModuleId, { record, purged, overrules, purgedAt }: SharedModule): Promise<boolean> {
-    const { cachedModules, removal, observer, log } = this.#parts
+    const { moduleStore, removal, observer, log } = this.#parts
     const name = formatModuleName(id)
     const item = { kind: 'module', ...id } as const
     // Even without a copy, so that a running fetch starts over.
     if (record === null && this.#purges.isNew(name, purgedAt))
       await removal.removeVersion(item, 'purged', { forget: true })
-    const own = await cachedModules.recall(id)
+    const own = await moduleStore.findIncludingRemoved(id)
     if (own === undefined) return true
     if (purged && (await removal.removeVersion(item, 'purged', { forget: false })).pinned.length > 0) return true
     if (record !== null && !isChanged(own.state, record.state)) {

@@ -29,7 +29,7 @@ import {
 import type { SharedTrust } from './shared-trust.ts'
 
 export interface ReleaseSyncParts extends FleetParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly trust: SharedTrust
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
@@ -124,13 +124,13 @@ export class ReleaseSync implements ChangeFollower {
 
   /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
   accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
-    const { store, cachedProviders } = this.#parts
+    const { store, providerStore } = this.#parts
     const key = sharedReleaseKey(id)
     return this.#serial.run(formatReleaseName(id), async () => {
       const before = await store.records.read(key, SharedRelease).catch(skipInvalid)
       await this.#apply(id, before)
       const result = await refresh()
-      const cached = await cachedProviders.find(id)
+      const cached = await providerStore.find(id)
       if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
       const own = await this.#toSharedRecord(cached)
       const replace = (shared: SharedRelease | undefined): SharedRelease | undefined => {
@@ -143,7 +143,9 @@ export class ReleaseSync implements ChangeFollower {
       }
       await this.#apply(
         id,
-        await store.waits.patiently(() => store.records.update(key, SharedRelease, replace, { repair: true })),
+        await store.waits.retryUntilOutageTimeout(() =>
+          store.records.update(key, SharedRelease, replace, { repair: true }),
+        ),
       )
       return result
     })
@@ -153,9 +155,9 @@ export class ReleaseSync implements ChangeFollower {
    * Purges archives from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  async purge(id: ReleaseId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
-    const { store, cachedProviders } = this.#parts
-    const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await cachedProviders.find(id)).frozen
+  async purge(id: ReleaseId, { forget, overrulesPins, selectItem }: VersionPurge): Promise<boolean> {
+    const { store, providerStore } = this.#parts
+    const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await providerStore.find(id)).frozen
     if (!isKnown && !overrulesPins) return false
     const change: Change = async (current, cached) => {
       if (overrulesPins) return { ...FORGOTTEN_RELEASE, overrulesPins, purgedAt: store.bucket.now() }
@@ -165,7 +167,7 @@ export class ReleaseSync implements ChangeFollower {
       for (const [platform, { state, size }] of Object.entries(archives)) {
         const digest = shared.release?.platforms[platform]?.digest
         if (state === 'purged' || digest === undefined) continue
-        if (claim({ name: `${formatReleaseName(id)} ${platform}`, digest, size }))
+        if (selectItem({ name: `${formatReleaseName(id)} ${platform}`, digest, size }))
           archives[platform] = { state: 'purged', size }
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
@@ -179,24 +181,24 @@ export class ReleaseSync implements ChangeFollower {
   async changed(name: string): Promise<void> {
     const [address = '', version = ''] = name.split(' ')
     const id = { address: parseProviderAddressText(address), version: assertVersion(version) }
-    const { release, frozen } = await this.#parts.cachedProviders.read(id)
+    const { release, frozen } = await this.#parts.providerStore.read(id)
     if (release !== undefined || frozen !== undefined) await this.repair(id)
   }
 
   async changedAll(): Promise<void> {
-    const { records } = this.#parts.cachedProviders
+    const { records } = this.#parts.providerStore
     for await (const address of records.providers()) {
       for (const version of await records.versions(address)) await this.repair({ address, version }).catch(skipInvalid)
     }
   }
 
   #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedRelease | undefined> {
-    const { store, cachedProviders } = this.#parts
+    const { store, providerStore } = this.#parts
     return this.#serial.run(formatReleaseName(id), async () => {
       const next = async (current: SharedRelease | undefined) => {
         // A copy that was fetched before the version was forgotten must not go back into the bucket.
         if (current?.release === null) await this.#apply(id, current)
-        return await change(current, await cachedProviders.find(id))
+        return await change(current, await providerStore.find(id))
       }
       const shared = await store.records.update(sharedReleaseKey(id), SharedRelease, next, options)
       await this.#apply(id, shared)
@@ -244,11 +246,11 @@ export class ReleaseSync implements ChangeFollower {
 
   /** Applies a record to this replica's cache. A missing record or an unpublished release changes nothing. */
   async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
-    const { cachedProviders, releases, removal, observer, log } = this.#parts
+    const { providerStore, releases, removal, observer, log } = this.#parts
     const name = formatReleaseName(id)
     this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
     if (shared === undefined || (shared.release && (await this.#parts.isUnpublished(name)))) return
-    using version = await cachedProviders.lock(id)
+    using version = await providerStore.lock(id)
     const adoption = planAdoption(version.cached, shared)
     if (adoption !== undefined) await releases().adopt(version, adoption)
     const { cached } = version

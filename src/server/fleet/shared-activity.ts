@@ -42,8 +42,8 @@ export function shareActivity({ records }: SharedStore, recordsCallers: boolean)
 export function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
   const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
   const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
-  waits.later(
+  waits.runInBackground(
     'copy a line of the audit log to the bucket',
-    waits.patiently(() => records.add(key, line)),
+    waits.retryUntilOutageTimeout(() => records.add(key, line)),
   )
 }

@@ -24,7 +24,7 @@ export class SharedArchives implements FleetArchives {
 
   async prepare(id: PackageId, signal: AbortSignal): Promise<void> {
     const { store, sources } = this.#parts
-    await store.waits.patiently(() => this.#sync.pull(id), signal)
+    await store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     if (sources.isSealed(id.address.hostname) && !this.#sync.storedPlatforms(id).includes(formatPlatform(id.platform)))
       throw notCached(formatPackageName(id))
   }
@@ -34,44 +34,51 @@ export class SharedArchives implements FleetArchives {
     const isDone = () => blobs.download(digest, signal)
     const countBytes = () => progress.arrived.bytes + (this.#uploaded.get(digest) ?? 0)
     const resources = new DisposableStack()
-    resources.use(await waits.patiently(() => leases.acquire(digest, { isDone, progress: countBytes, signal }), signal))
+    resources.use(
+      await waits.retryUntilOutageTimeout(
+        () => leases.acquire(digest, { isDone, progress: countBytes, signal }),
+        signal,
+      ),
+    )
     return {
       uploadEarly: (incoming, size) => resources.use(blobs.uploadEarly(digest, incoming, size)),
-      freeze: () => waits.patiently(() => this.#sync.freeze(id, digest, progress.requestedAt)),
+      freeze: () => waits.retryUntilOutageTimeout(() => this.#sync.freeze(id, digest, progress.requestedAt)),
       publishInBackground: () => {
         const kept = resources.move()
         const uploading = this.publish(id).finally(() => kept.dispose())
-        waits.later(`upload ${formatPackageName(id)} to the bucket`, uploading)
+        waits.runInBackground(`upload ${formatPackageName(id)} to the bucket`, uploading)
       },
       [Symbol.dispose]: () => resources.dispose(),
     }
   }
 
   publish(id: PackageId): Promise<void> {
-    return this.#parts.store.waits.patiently(() => this.#uploads.run(formatPackageName(id), () => this.#upload(id)))
+    return this.#parts.store.waits.retryUntilOutageTimeout(() =>
+      this.#uploads.run(formatPackageName(id), () => this.#upload(id)),
+    )
   }
 
   /** Runs `publish` in the background, with limited concurrency. */
   resume(id: PackageId): void {
-    this.#parts.store.waits.later(
+    this.#parts.store.waits.runInBackground(
       `upload ${formatPackageName(id)} to the bucket`,
       this.#resumed.run(() => this.publish(id)),
     )
   }
 
   async #upload(id: PackageId): Promise<void> {
-    const { store, cachedProviders, holds, releaseBlob, rememberVersions } = this.#parts
+    const { store, providerStore, holds, releaseBlob, cacheVersionList } = this.#parts
     const platform = formatPlatform(id.platform)
-    const digest = (await cachedProviders.find(id)).archives.get(platform)?.digest
+    const digest = (await providerStore.find(id)).archives.get(platform)?.digest
     if (digest === undefined) return
-    rememberVersions({ kind: 'provider', address: id.address })
+    cacheVersionList({ kind: 'provider', address: id.address })
     await using _notEvicted = await holds.hold(digest, 'reading')
     const shared = await this.#sync.exchange(id)
     const state = shared?.archives[platform]?.state
     if (shared?.release?.platforms[platform]?.digest !== digest || state === 'purged') return
     const count = (bytes: number) => this.#uploaded.set(digest, bytes + (this.#uploaded.get(digest) ?? 0))
     const result = await store.blobs
-      .secure(digest, { onBytes: count, renew: state !== 'stored' })
+      .ensureStored(digest, { onBytes: count, renew: state !== 'stored' })
       .finally(() => this.#uploaded.delete(digest))
     if (result === 'lost' || (result === 'present' && state === 'stored')) return
     if (!(await this.#sync.markStored(id, digest))) releaseBlob(digest)

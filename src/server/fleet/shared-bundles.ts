@@ -45,7 +45,11 @@ export class SharedBundles {
    * damaged bundle is reported and deleted.
    * @throws MirrorError `BUCKET_*`, `STORAGE_*`; the signal's abort reason
    */
-  async take(address: RepositoryAddress, { bundle }: SharedRepository, options: UpdateOptions): Promise<boolean> {
+  async importBundle(
+    address: RepositoryAddress,
+    { bundle }: SharedRepository,
+    options: UpdateOptions,
+  ): Promise<boolean> {
     const { copies, store, log } = this.#parts
     const repository = formatRepositoryAddress(address)
     if (bundle === undefined) return false
@@ -87,7 +91,7 @@ export class SharedBundles {
       // The bundle may have the last copy of a release that the origin has lost.
       if (own.releases < bundle.releases) return false
       const isRecent = own.releases === bundle.releases && Math.abs(store.bucket.now() - bundle.at) < maxAgeMs
-      if ((isSame || isRecent) && (await store.blobs.isSecure(bundle.digest))) return false
+      if ((isSame || isRecent) && (await store.blobs.isSafelyStored(bundle.digest))) return false
     }
     return await this.#uploads.run(() => this.#replace(address, { before: record, own, signal }))
   }
@@ -113,7 +117,7 @@ export class SharedBundles {
       return { ...current, bundle: { digest, size, head, seenAt, ...own, at: store.bucket.now() } }
     })
     const isRecorded = after?.bundle?.digest === digest
-    const isLate = isRecorded && (await store.blobs.secure(digest, { source: created })) === 'uploaded'
+    const isLate = isRecorded && (await store.blobs.ensureStored(digest, { source: created })) === 'uploaded'
     // The record may have been purged during a late upload.
     if (!isLate) unneeded.delete(after?.bundle?.digest ?? '')
     await this.#remover.delete(unneeded)
@@ -136,7 +140,7 @@ export class SharedBundles {
           await save(size === bundle.size ? bytes : [])
           return true
         }
-        if (await waits.patiently(() => blobs.read(bundle.digest, take, signal), signal)) return
+        if (await waits.retryUntilOutageTimeout(() => blobs.read(bundle.digest, take, signal), signal)) return
         throw new MirrorError('NOT_CACHED', `the bucket no longer has ${item}`, { item })
       },
     }

@@ -38,8 +38,8 @@ export class SharedCopies {
   /** Purges the version like `purge --forget`, which older replicas understand too. Running fetches start over. */
   async forget(item: ItemVersion): Promise<void> {
     const { store, kinds } = this.#parts
-    await store.changes.announcing(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>
-      forAddress(kinds, item).purge(item.version, { forget: true, overrulesPins: true, claim: () => true }),
+    await store.changes.withAnnouncement(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>
+      forAddress(kinds, item).purge(item.version, { forget: true, overrulesPins: true, selectItem: () => true }),
     )
   }
 

@@ -38,11 +38,11 @@ export class SharedHistory implements FleetHistory {
         return isDeepStrictEqual(joined, shared) ? undefined : joined
       }
       const updating = records.update(key, History, join, { repair: own.appeared !== undefined })
-      waits.later(`share ${key.join('/')}`, updating)
+      waits.runInBackground(`share ${key.join('/')}`, updating)
       updating.catch(read.reject)
       return read.promise
     }
-    const history = await waits.firmly(update).catch((error: unknown) => {
+    const history = await waits.retryWithin(update).catch((error: unknown) => {
       if (isNeeded || !isBucketFailure(error)) throw error
       return change(own)
     })

@@ -159,9 +159,9 @@ export class SharedJobs {
     if (journal.state !== 'open' && this.#local.findUnfinished(id) === undefined) this.#journals.delete(id)
   }
 
-  #isAbandoned({ job, owner, silentForMs }: ListedJob): boolean {
+  #isAbandoned({ job, owner, unchangedForMs }: ListedJob): boolean {
     if (isFinal(job.state) || this.#journals.has(job.id) || this.#closing.signal.aborted) return false
-    return owner === null || silentForMs > 3 * this.#store.timing.takeoverAfter
+    return owner === null || unchangedForMs > 3 * this.#store.timing.takeoverAfter
   }
 
   async #takeOver({ job: { id }, owner: previous }: ListedJob): Promise<void> {

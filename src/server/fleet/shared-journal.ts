@@ -85,7 +85,7 @@ export class SharedJournal implements Journal {
       const { store, closing } = this.#parts
       this.#next = undefined
       try {
-        await (closing.aborted ? this.#write() : store.waits.patiently(() => this.#write(), closing))
+        await (closing.aborted ? this.#write() : store.waits.retryUntilOutageTimeout(() => this.#write(), closing))
       } catch (error) {
         this.state = 'lost'
         throw error

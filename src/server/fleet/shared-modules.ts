@@ -37,10 +37,10 @@ export class SharedModules implements FleetModules {
     const pullIfShared = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
       if (!shared) return undefined
       onLocated?.(shared.state.subfolder)
-      return await store.waits.patiently(() => this.#sync.pull(id), signal)
+      return await store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     }
     this.#compared.set(formatModuleName(id), true)
-    const bucketRead = await store.waits.briefly(read)
+    const bucketRead = await store.waits.tryOnce(read)
     const pulled = await pullIfShared(bucketRead?.value?.record)
     if (pulled !== undefined) return pulled
     try {
@@ -51,36 +51,36 @@ export class SharedModules implements FleetModules {
       return this.#fetchOnce(id, fetchFiles, { signal, requestedAt })
     } catch (error) {
       if (bucketRead !== undefined) throw error
-      const shared = await store.waits.within(LAST_CHANCE_MS, read).catch((failure: unknown) => {
+      const shared = await store.waits.withTimeout(LAST_CHANCE_MS, read).catch((failure: unknown) => {
         throw chooseFailure(error, failure)
       })
       return (await pullIfShared(shared?.record)) ?? Promise.reject(error)
     }
   }
 
-  keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord> {
+  record(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord> {
     const requestedAt = performance.now()
-    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, offer, requestedAt))
+    return this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.record(id, offer, requestedAt))
   }
 
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
-    return (await this.#parts.store.waits.patiently(() => this.#sync.read(id)))?.record ?? undefined
+    return (await this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.read(id)))?.record ?? undefined
   }
 
   async obtain(id: ModuleId, digest: Sha256): Promise<void> {
-    const pull = () => this.#parts.store.waits.patiently(() => this.#sync.pull(id, digest))
+    const pull = () => this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.pull(id, digest))
     await this.#flights.run(`${formatModuleName(id)} ${digest}`, pull).done
   }
 
   publish(id: ModuleId): Promise<void> {
-    return this.#parts.store.waits.patiently(() => this.#sync.exchange(id))
+    return this.#parts.store.waits.retryUntilOutageTimeout(() => this.#sync.exchange(id))
   }
 
   used(id: ModuleId): void {
     const name = formatModuleName(id)
     if (this.#compared.has(name)) return
     this.#compared.set(name, true)
-    this.#parts.store.waits.later(
+    this.#parts.store.waits.runInBackground(
       `compare ${name} with the bucket`,
       this.#flights.run(name, () => this.#sync.exchange(id)).done,
     )
@@ -97,12 +97,12 @@ export class SharedModules implements FleetModules {
       pulled = await this.#sync.pull(id)
       return pulled !== undefined
     }
-    using _lease = await waits.patiently(
+    using _lease = await waits.retryUntilOutageTimeout(
       () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
       signal,
     )
     if (pulled !== undefined) return pulled
-    const { record, purgedAt } = (await waits.patiently(() => this.#sync.read(id))) ?? {}
+    const { record, purgedAt } = (await waits.retryUntilOutageTimeout(() => this.#sync.read(id))) ?? {}
     assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
     return await fetchFiles(record ?? undefined)
   }

@@ -48,7 +48,7 @@ export class SharedPins implements ChangeFollower {
 
   /** Applies the latest changes if the bucket responds quickly, so that operators see their changes at any replica. */
   async catchUp(): Promise<void> {
-    await this.#store.waits.briefly(() => this.#store.changes.poll())
+    await this.#store.waits.tryOnce(() => this.#store.changes.poll())
   }
 
   /** If the record is missing or invalid, the copy of this replica restores it. */
@@ -87,7 +87,7 @@ export class SharedPins implements ChangeFollower {
   }
 
   async #replace(name: string, change: SharedChange): Promise<void> {
-    await this.#store.changes.announcing('pins', [name], () => this.#update(name, change, { repair: true }))
+    await this.#store.changes.withAnnouncement('pins', [name], () => this.#update(name, change, { repair: true }))
   }
 
   #update(name: string, change: SharedChange, options: { repair: boolean }): Promise<void> {

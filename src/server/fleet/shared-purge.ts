@@ -57,14 +57,14 @@ export class SharedPurge {
     await store.changes.poll()
     await this.#parts.sharedPins.readAll()
     const [removed, pinned] = [new Set<string>(), new Set<string>()]
-    const claim: VersionPurge['claim'] = ({ name, digest, size }) => {
+    const selectItem: VersionPurge['selectItem'] = ({ name, digest, size }) => {
       if (platform !== undefined && !name.endsWith(` ${formatPlatform(platform)}`)) return false
       const isPinned = pins.isPinned(name)
       ;(isPinned ? pinned : removed).add(name)
       if (!isPinned) sizes.set(digest, size)
       return !isPinned
     }
-    const isKnown = await this.#purgeVersions(scope, { forget, claim })
+    const isKnown = await this.#purgeVersions(scope, { forget, selectItem })
     const isWhole = forget && scope.version === undefined && pinned.size === 0
     const wasTrusted = isWhole && (await forAddress(kinds, scope).forget?.())
     const isFound = removed.size + pinned.size > 0 || (forget && isKnown) || wasTrusted
@@ -91,7 +91,7 @@ export class SharedPurge {
       )
     const versions = scope.version === undefined ? await listVersions() : [scope.version]
     const names = versions.map((version) => `${formatItemAddress(scope)} ${version}`)
-    return await store.changes.announcing(kinds[scope.kind].topic, names, async () => {
+    return await store.changes.withAnnouncement(kinds[scope.kind].topic, names, async () => {
       let isKnown = false
       for (const version of versions) if (await shared.purge(version, purge)) isKnown = true
       return isKnown

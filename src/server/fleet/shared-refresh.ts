@@ -44,13 +44,13 @@ export class SharedRefresh implements ChangeFollower {
       const findBlobs = async () => (accept ? await this.#readReferencedBlobs(item.kind, [...shared.key, version]) : [])
       const replaced = new Set(await findBlobs())
       const names = [`${formatItemAddress(item)} ${version}`]
-      const result = await store.changes.announcing(kinds[item.kind].topic, names, async () => {
+      const result = await store.changes.withAnnouncement(kinds[item.kind].topic, names, async () => {
         const refreshed = await (accept ? shared.accept(version, refreshHere) : refreshHere())
         await shared.exchange(version)
         return refreshed
       })
       for (const digest of await findBlobs()) replaced.delete(digest)
-      if (replaced.size > 0) store.waits.later('delete replaced archives', cleanup.deleteBlobs(replaced))
+      if (replaced.size > 0) store.waits.runInBackground('delete replaced archives', cleanup.deleteBlobs(replaced))
       return result
     }
     const result = await (request.version === undefined || sources.isSealed(item.address.hostname)
@@ -63,7 +63,7 @@ export class SharedRefresh implements ChangeFollower {
   /** In the background, so that a slow origin delays no other change. */
   async changed(address: string): Promise<void> {
     if (this.#parts.sources.isSealed(parseFullAddress(address).address.hostname)) return
-    this.#parts.store.waits.later(`refresh ${address}`, this.#local.refresh({ address }, { accept: false }))
+    this.#parts.store.waits.runInBackground(`refresh ${address}`, this.#local.refresh({ address }, { accept: false }))
   }
 
   /** Lists expire by themselves. */

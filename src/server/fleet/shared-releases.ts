@@ -29,10 +29,10 @@ export class SharedReleases implements FleetReleases {
     this.#recent = new LRUCache({ max: 1_000, ttl: Math.ceil(parts.store.timing.syncEvery) })
   }
 
-  async consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>> {
-    const { cachedProviders, store, sources } = this.#parts
+  async syncAndLookUp<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>> {
+    const { providerStore, store, sources } = this.#parts
     const name = formatReleaseName(id)
-    const { release, frozen } = await cachedProviders.find(id)
+    const { release, frozen } = await providerStore.find(id)
     const isFrozen = release !== undefined && frozen !== undefined
     const isInvalidated = this.#invalidated.delete(name)
     // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has referenced.
@@ -48,7 +48,7 @@ export class SharedReleases implements FleetReleases {
       if (wasRead || !isMirrorError(error)) throw error
       // The bucket is the last chance now, so it gets the rest of the time.
       const isShared = await store.waits
-        .within(call.deadline.remainingMs(), () => this.#pull(id))
+        .withTimeout(call.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseFailure(error, failure)))
       if (!isShared) throw error
       return currentUntil(until, await lookUp())
@@ -56,20 +56,20 @@ export class SharedReleases implements FleetReleases {
     if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.waits
-      .firmly(() => this.#pull(id), call.deadline.remainingMs())
+      .retryWithin(() => this.#pull(id), call.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
     if (!isBucketFailure(late)) return currentUntil(until, late ? await lookUp() : first)
     this.#unread.set(name, true)
     return { value: first.value, outcome: 'stale', reason: late }
   }
 
-  doubt(id: ReleaseId): true {
+  invalidate(id: ReleaseId): true {
     this.#invalidated.set(formatReleaseName(id), true)
     return true
   }
 
   checked(id: ReleaseId): void {
-    this.#parts.store.waits.later(`compare ${formatReleaseName(id)} with the bucket`, this.#exchange(id))
+    this.#parts.store.waits.runInBackground(`compare ${formatReleaseName(id)} with the bucket`, this.#exchange(id))
   }
 
   hasArchive(id: ReleaseId, platform: string): boolean {
@@ -78,7 +78,7 @@ export class SharedReleases implements FleetReleases {
 
   /** False if the bucket was not read. */
   async #tryPull(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
-    const pulling = this.#parts.store.waits.briefly(() => this.#pull(id))
+    const pulling = this.#parts.store.waits.tryOnce(() => this.#pull(id))
     return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
   }
 
@@ -94,7 +94,7 @@ export class SharedReleases implements FleetReleases {
   async #exchange(id: ReleaseId): Promise<void> {
     const name = formatReleaseName(id)
     const count = (): number => this.#exchanges.get(name) ?? 0
-    if ((await this.#parts.cachedProviders.find(id)).frozen === undefined || count() >= 2) return
+    if ((await this.#parts.providerStore.find(id)).frozen === undefined || count() >= 2) return
     this.#exchanges.set(name, count() + 1)
     await this.#sync
       .repair(id)

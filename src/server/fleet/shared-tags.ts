@@ -146,7 +146,7 @@ export async function purgeSharedRepository(
     return forget ? { ...UNKNOWN, purged, forgotten: purged } : { ...rest, purged }
   }
   const write = () => records.update(recordKey(address), SharedRepository, change, { repair: forget })
-  const record = await changes.announcing(GIT_TOPIC, [formatRepositoryAddress(address)], write)
+  const record = await changes.withAnnouncement(GIT_TOPIC, [formatRepositoryAddress(address)], write)
   return { record: record ?? UNKNOWN, bundles }
 }
 

@@ -61,7 +61,7 @@ export class SharedTrust implements ChangeFollower {
     const { records, changes } = this.#store
     if ((await records.etag(keyOf(address))) === undefined) return false
     const write = () => records.update(keyOf(address), SharedTrustSchema, () => null, { repair: true })
-    await changes.announcing('trust', [formatProviderAddress(address)], write)
+    await changes.withAnnouncement('trust', [formatProviderAddress(address)], write)
     return true
   }
 

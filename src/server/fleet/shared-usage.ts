@@ -89,7 +89,7 @@ export class SharedUsage {
    * Creates the missing records. From then on, an item without recorded uses counts as unused.
    * @throws MirrorError `BUCKET_*`
    */
-  async begin(): Promise<void> {
+  async startTracking(): Promise<void> {
     for (let shard = 0; shard < SHARDS; shard++) {
       if (this.#loaded?.has(String(shard))) continue
       await this.#serial.run(String(shard), () => this.#write(String(shard), undefined))

@@ -62,7 +62,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
       await this.#readEntries(findOthers())
     }
     if (isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other))))
-      await waits.firmly(update, deadline.remainingMs()).catch(asBucketFailure)
+      await waits.retryWithin(update, deadline.remainingMs()).catch(asBucketFailure)
     return findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? [])
   }
 
@@ -80,7 +80,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     const [load, ms] = [() => this.#load(key), call.deadline.remainingMs()]
     try {
       const hasFallback = !isRequired && (hasOwn || Boolean(last?.length))
-      return { entries: await (hasFallback ? store.waits.firmly(load, ms) : store.waits.within(ms, load)) }
+      return { entries: await (hasFallback ? store.waits.retryWithin(load, ms) : store.waits.withTimeout(ms, load)) }
     } catch (error) {
       if (isRequired) throw error
       return { entries: last ?? [], failure: asBucketFailure(error) }
@@ -91,7 +91,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
    * Makes sure that a sealed replica has a complete list for the next outage. `renew` reloads an existing list.
    * @throws MirrorError `BUCKET_*`
    */
-  async remember(address: Address, { renew = false } = {}): Promise<void> {
+  async cacheList(address: Address, { renew = false } = {}): Promise<void> {
     const key = this.#source.keyOf(address)
     if (this.#parts.sources.isSealed(address.hostname) && (renew || !(await this.#findLast(key))?.length))
       await this.#load(key)
@@ -124,7 +124,7 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
 
   async #readEntries(records: readonly ListedRecord[]): Promise<Entry[]> {
     const found = new Map<ListedRecord, Entry | undefined>()
-    await each(records, { atOnce: CONCURRENT_READS, signal: this.#parts.shutdown }, async (listed) => {
+    await each(records, { concurrency: CONCURRENT_READS, signal: this.#parts.shutdown }, async (listed) => {
       const known = this.#entries.get(entryCacheKey(listed)) ?? {
         entry: await this.#source.describe(listed.key).catch(skipInvalid),
       }

@@ -47,8 +47,8 @@ export class ConnectionFront {
   readonly #handedOver = new WeakMap<Socket, string>()
 
   /** `idleMs`: how long clients may expect an idle connection to stay open. */
-  constructor(parts: { documents: HotDocuments; gate: () => Gate; proxies: () => TrustedProxies; idleMs: number }) {
-    this.#responseCache = parts.documents
+  constructor(parts: { responseCache: HotDocuments; gate: () => Gate; proxies: () => TrustedProxies; idleMs: number }) {
+    this.#responseCache = parts.responseCache
     this.#gate = parts.gate
     this.#proxies = parts.proxies
     this.#idleMs = parts.idleMs
@@ -81,7 +81,7 @@ export class ConnectionFront {
       const response = `${variant.head}${id}\r\nDate: ${httpDate()}\r\n${end}${variant.body}`
       lastResponseBytes = response.length
       this.#writes.add(socket, response)
-      variant.tally(id, this.#proxies().clientOf(peer, known.headers))
+      variant.recordHit(id, this.#proxies().getClientAddress(peer, known.headers))
     }
     const onEnd = (): void => {
       this.#writes.flush()

@@ -31,7 +31,7 @@ export function createFrontPath(responseCache: HotDocuments): FrontPath {
     const id = nextRequestId()
     outgoing.writeHead(variant.status, [...variant.headers, id])
     outgoing.end(variant.body, 'latin1')
-    variant.tally(id, client)
+    variant.recordHit(id, client)
     return true
   }
 }

@@ -46,17 +46,17 @@ export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, P
   /**
    * All configured origins. Use it only for results that are the same for every caller. Routes call `getCallerView`.
    */
-  readonly everything: View
-  readonly profileOf: (view: View) => ClientProfile
+  readonly unrestrictedView: View
+  readonly getClientProfile: (view: View) => ClientProfile
   readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
   readonly login: () => LoginOffer | undefined
   readonly instanceId: string
   readonly delivery: Delivery
-  readonly documents: HotDocuments
+  readonly responseCache: HotDocuments
   readonly lifecycle: () => Lifecycle
   readonly metrics: Metrics
   /** The origin to use if the path does not name one. */
-  readonly originOf: (incoming: IncomingMessage) => Hostname
+  readonly getImplicitOrigin: (incoming: IncomingMessage) => Hostname
   /** Undefined unless git repositories are served. */
   readonly repositories?: Repositories | undefined
   readonly repositoryFiles?: RepositoryFiles | undefined
@@ -64,13 +64,13 @@ export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, P
 
 /** Everything that the public listener serves. */
 export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
-  const { everything, originOf } = parts
+  const { unrestrictedView, getImplicitOrigin } = parts
   const app = new Hono<HttpEnv>({
     strict: true,
     getPath: (request, options) =>
       addDefaultOrigin(getPath(request), () => {
-        const origin = options?.env && originOf(options.env.incoming)
-        return origin && everything.allowsOrigin(origin) ? origin : undefined
+        const origin = options?.env && getImplicitOrigin(options.env.incoming)
+        return origin && unrestrictedView.allowsOrigin(origin) ? origin : undefined
       }),
   })
   app.route(NETWORK_MIRROR_BASE, createNetworkMirrorRoutes(parts))

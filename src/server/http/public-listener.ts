@@ -22,11 +22,11 @@ const OPEN_PATH =
 const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
 
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
-export interface PublicListenerParts extends Pick<RequestListenerParts, 'account'> {
+export interface PublicListenerParts extends Pick<RequestListenerParts, 'recorder'> {
   readonly gate: () => Gate
   readonly proxies: () => TrustedProxies
   /** Why a request is rejected, no matter who sends it. */
-  readonly findRefusal: (incoming: IncomingMessage) => MirrorError | undefined
+  readonly findRejection: (incoming: IncomingMessage) => MirrorError | undefined
   /**
    * The limit on concurrent requests, beyond which clients get 503. Open paths and metrics do not count. Default: no
    * limit.
@@ -35,8 +35,8 @@ export interface PublicListenerParts extends Pick<RequestListenerParts, 'account
   readonly publicUrl?: string | undefined
   /** Responds to browsers that were denied access. See `createAccessDeniedApp`. */
   readonly denialApp?: Pick<Hono<HttpEnv>, 'fetch'>
-  readonly serveHot?: FrontPath
-  readonly front?: ConnectionFront
+  readonly requestFastPath?: FrontPath
+  readonly socketFastPath?: ConnectionFront
 }
 
 /**
@@ -44,9 +44,16 @@ export interface PublicListenerParts extends Pick<RequestListenerParts, 'account
  * repeated request from the fast path, or passes the request to the app.
  */
 export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: PublicListenerParts): RequestListener {
-  const { account, proxies, findRefusal, serveHot, front, maxRequests = Number.POSITIVE_INFINITY } = parts
-  const dispatch = createDispatch(app, account)
-  const dispatchDenial = parts.denialApp && createDispatch(parts.denialApp, account)
+  const {
+    recorder,
+    proxies,
+    findRejection,
+    requestFastPath,
+    socketFastPath,
+    maxRequests = Number.POSITIVE_INFINITY,
+  } = parts
+  const dispatch = createDispatch(app, recorder)
+  const dispatchDenial = parts.denialApp && createDispatch(parts.denialApp, recorder)
   let running = 0
   const onEnd = (): void => void running--
 
@@ -65,21 +72,21 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
     callerOrError: Caller | Error | undefined,
     auth?: Exchange['auth'],
   ) => {
-    const client = proxies().clientOf(incoming.socket.remoteAddress, incoming.headers)
+    const client = proxies().getClientAddress(incoming.socket.remoteAddress, incoming.headers)
     const caller = callerOrError instanceof Error ? undefined : callerOrError
     // A signed link grants no access to metadata.
     const view = caller?.assertScope === undefined ? caller?.view : undefined
-    if (view !== undefined && serveHot?.(incoming, outgoing, view, client)) return
+    if (view !== undefined && requestFastPath?.(incoming, outgoing, view, client)) return
     const exchange = Object.assign(beginExchange(incoming, outgoing, client), { caller, auth })
     Object.assign(exchange.fields, caller?.fields)
     if (callerOrError instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
       Object.assign(exchange, { error: callerOrError, route: 'refused' })
-      return dispatchDenial(incoming, outgoing, findRefusal(incoming))
+      return dispatchDenial(incoming, outgoing, findRejection(incoming))
     }
     dispatch(
       incoming,
       outgoing,
-      findRefusal(incoming) ?? (callerOrError instanceof Error ? callerOrError : admit(incoming, outgoing)),
+      findRejection(incoming) ?? (callerOrError instanceof Error ? callerOrError : admit(incoming, outgoing)),
     )
   }
 
@@ -90,7 +97,7 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
     const isTrusted = isForwarded && proxies().has(incoming.socket.remoteAddress)
     if (isTrusted) incoming.headers.host = publicUrl.host
     // Otherwise the response for an untrusted peer would be replayed to a trusted proxy that sends the same bytes.
-    if (isTrusted || !isForwarded) front?.learn(incoming)
+    if (isTrusted || !isForwarded) socketFastPath?.learn(incoming)
     if (gate.identify === undefined) return respond(incoming, outgoing, gate.anonymous)
     const credentials = takeCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }

@@ -10,12 +10,12 @@ import type { TrustedProxies } from './requests/trusted-proxies.ts'
 import { errorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {
-  readonly account: Pick<RequestAccount, 'end'>
+  readonly recorder: Pick<RequestAccount, 'end'>
   /**
    * Returns the error with which to reject a request before its path is parsed. Must not throw. The default rejects
    * malicious URLs, and methods other than GET and HEAD.
    */
-  readonly findRefusal?: (incoming: IncomingMessage) => Error | undefined | Promise<Error | undefined>
+  readonly findRejection?: (incoming: IncomingMessage) => Error | undefined | Promise<Error | undefined>
   /** The proxies that are trusted to report the client's address. A reload changes them. Default: none. */
   readonly proxies?: (() => TrustedProxies) | undefined
 }
@@ -26,12 +26,12 @@ export interface RequestListenerParts {
  */
 export function createRequestListener<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  { account, proxies, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
+  { recorder, proxies, findRejection = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
 ): RequestListener {
-  const dispatch = createDispatch(app, account)
+  const dispatch = createDispatch(app, recorder)
   return (incoming, outgoing) => {
-    beginExchange(incoming, outgoing, proxies?.().clientOf(incoming.socket.remoteAddress, incoming.headers))
-    const rejection = findRefusal(incoming)
+    beginExchange(incoming, outgoing, proxies?.().getClientAddress(incoming.socket.remoteAddress, incoming.headers))
+    const rejection = findRejection(incoming)
     if (!(rejection instanceof Promise)) return dispatch(incoming, outgoing, rejection)
     void rejection.then((resolved) => outgoing.destroyed || dispatch(incoming, outgoing, resolved))
   }
@@ -43,7 +43,7 @@ export function createRequestListener<Env extends HttpEnv>(
  */
 export function createDispatch<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  recorder: RequestListenerParts['account'],
+  recorder: RequestListenerParts['recorder'],
 ): (incoming: IncomingMessage, outgoing: ServerResponse, rejection: Error | undefined) => void {
   const dispatch = getRequestListener(app.fetch, {
     overrideGlobalObjects: false,
@@ -54,7 +54,7 @@ export function createDispatch<Env extends HttpEnv>(
   })
   return (incoming, outgoing, rejection) => {
     const exchange = exchangeOf(incoming)
-    outgoing.once('close', () => recordRequestEnd(exchange, { incoming, outgoing, account: recorder }))
+    outgoing.once('close', () => recordRequestEnd(exchange, { incoming, outgoing, recorder }))
     if (rejection !== undefined) {
       sendRejection(exchange, outgoing, rejection)
       return
@@ -109,11 +109,11 @@ function recordRequestEnd(
   {
     incoming,
     outgoing,
-    account,
-  }: { incoming: IncomingMessage; outgoing: ServerResponse; account: Pick<RequestAccount, 'end'> },
+    recorder,
+  }: { incoming: IncomingMessage; outgoing: ServerResponse; recorder: Pick<RequestAccount, 'end'> },
 ): void {
   const complete = outgoing.writableFinished
   const length = incoming.method === 'HEAD' ? 0 : Number(outgoing.getHeader('Content-Length') ?? 0)
   if (exchange.sentBytes === 0 && complete) exchange.sentBytes = length
-  account.end(exchange, { incoming, status: outgoing.headersSent ? outgoing.statusCode : 0, complete })
+  recorder.end(exchange, { incoming, status: outgoing.headersSent ? outgoing.statusCode : 0, complete })
 }

@@ -58,7 +58,7 @@ export class RecordLister {
   }
 
   /** Like `list`, but without keys and invalid records. */
-  async valid<T extends object>(prefix: RecordKey, schema: z.ZodType<T>): Promise<T[]> {
+  async listValid<T extends object>(prefix: RecordKey, schema: z.ZodType<T>): Promise<T[]> {
     return (await this.list(prefix, schema)).map(({ record }) => record).filter((record) => record !== undefined)
   }
 }

@@ -94,12 +94,12 @@ export class BucketRemoval implements ReleaseRemover {
   }
 
   /** Deleting a tombstone also deletes the emptied record, which frees the version number. */
-  tombstonesOf(hostname: Hostname): TombstoneStore {
+  createTombstoneStore(hostname: Hostname): TombstoneStore {
     const { records } = this.#store
     const prefix = [PREFIX, 'tombstones']
     const segmentsOf = ({ item }: Tombstone) => item.split(/[/ ]/)
     return {
-      list: () => this.#lister.valid([...prefix, hostname], Tombstone),
+      list: () => this.#lister.listValid([...prefix, hostname], Tombstone),
       async put(tombstone) {
         await records.update([...prefix, ...segmentsOf(tombstone)], Tombstone, () => tombstone, { repair: true })
       },

@@ -48,7 +48,7 @@ export class BucketStore implements ReleaseStore {
 
   async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
-    const records = await this.#lister.valid(addressKey({ kind: 'provider', address }), PublishedProvider)
+    const records = await this.#lister.listValid(addressKey({ kind: 'provider', address }), PublishedProvider)
     return records
       .filter(({ packages }) => packages.length > 0)
       .map((record) => ({
@@ -67,7 +67,7 @@ export class BucketStore implements ReleaseStore {
   }
 
   async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
-    const records = await this.#lister.valid(addressKey({ kind: 'module', address }), PublishedModule)
+    const records = await this.#lister.listValid(addressKey({ kind: 'module', address }), PublishedModule)
     return records.flatMap(({ version, publishedAt, digest }) => {
       if (digest === null) return []
       const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)

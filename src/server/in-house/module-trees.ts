@@ -54,7 +54,7 @@ export async function listModuleDirectory(root: string, limits: ModuleLimits): P
 
 /** Opens a listed directory as a module. @throws MirrorError `MODULE_INVALID`; system errors */
 export function openModuleDirectory({ entries }: ModuleListing, limits: ModuleLimits): Promise<ModuleTree> {
-  const { files, notes } = layOutTree(entries, { limits, singleFolder: false })
+  const { files, notes } = layOutTree(entries, { limits, stripTopDirectory: false })
   const readable = [...files].map(([path, file]): [string, ModuleFile] => [
     path,
     { ...file, read: () => createReadStream(file.content) },

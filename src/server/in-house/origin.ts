@@ -104,7 +104,7 @@ export async function openOriginDirectory(
     store: hideUnpublished(store, tombstones, report),
     tombstones,
     deleteAbandoned: () => store.deleteAbandoned(),
-    survey: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
+    scan: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
     /** Everything that the directory serves, with a warning for each path that the mirror is not allowed to read. */
     async list(signal: AbortSignal): Promise<Published> {
       const denied = new Set<string>()
@@ -130,7 +130,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
   const directory = await openOriginDirectory(hostname, {
     ...parts,
     report: logOnce(hostname, log),
-    tombstones: bucket?.removal.tombstonesOf(hostname),
+    tombstones: bucket?.removal.createTombstoneStore(hostname),
   })
   const { root, rules, originKeys, tombstones } = directory
   const store = bucket === undefined ? directory.store : combine(hideUnpublished(bucket, tombstones), directory.store)
@@ -142,7 +142,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
   const scan = async (): Promise<void> => {
     if (performance.now() < nextScanAt) return
     nextScanAt = performance.now() + MIN_SCAN_INTERVAL_MS
-    const items = await unlessMissing(directory.survey(shutdown), undefined)
+    const items = await unlessMissing(directory.scan(shutdown), undefined)
     if (items === undefined && bucket === undefined) {
       const message =
         'the directory of an in-house origin does not exist; create or mount it, or publish a first version'
@@ -205,7 +205,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       // Files published to an empty mount point disappear when the volume is mounted again.
       await assertMounted()
       if (bucket === undefined) await withStorageErrors('publish to', root, () => mkdir(root, { recursive: true }))
-      const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
+      const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.invalidate())
       if (bucket === undefined) await records.put(publishedMarkerKey, { root }).catch(warn('remember the directory'))
       return result
     },

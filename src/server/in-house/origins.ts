@@ -62,7 +62,7 @@ export class InHouseOrigins {
   /** An origin that fails or hangs does not affect the others. */
   readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
     const lists = Array.from(this.#origins, async ([host, { index }]) => {
-      if (isCurrent) index.forget()
+      if (isCurrent) index.invalidate()
       const signal = AbortSignal.timeout(waitMs)
       return await untilAborted(index.recent(), signal).catch((error: unknown) => {
         const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
@@ -102,7 +102,7 @@ export class InHouseOrigins {
     }
     return () => {
       for (const [host, origin] of opened) {
-        const watch = this.#parts.states.watch(host)
+        const watch = this.#parts.states.getRecorder(host)
         const { providers, modules } = origin
         opened.set(host, {
           ...origin,

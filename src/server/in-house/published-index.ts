@@ -42,7 +42,7 @@ export class PublishedIndex {
   }
 
   /** The next result includes every change until now. */
-  forget(): void {
+  invalidate(): void {
     this.#state = {}
   }
 }

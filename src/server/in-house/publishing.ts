@@ -14,8 +14,8 @@ import { type Digests, moduleDigests } from './publisher.ts'
 export interface PublishingParts {
   readonly inHouse: InHouseOrigins
   readonly kinds: Kinds
-  readonly cachedProviders: CachedProviders
-  readonly cachedModules: CachedModules
+  readonly providerStore: CachedProviders
+  readonly moduleStore: CachedModules
   readonly policyReview: PolicyReview
   readonly shutdown: AbortSignal
   readonly log: Log
@@ -57,12 +57,12 @@ export function createPublish(parts: PublishingParts) {
   }
 }
 
-async function findInstalled(item: ItemVersion, { cachedProviders, cachedModules }: PublishingParts): Promise<Digests> {
+async function findInstalled(item: ItemVersion, { providerStore, moduleStore }: PublishingParts): Promise<Digests> {
   if (item.kind === 'module') {
-    const record = await cachedModules.recall(item)
+    const record = await moduleStore.findIncludingRemoved(item)
     return record === undefined ? new Map() : moduleDigests(record.state)
   }
-  const { frozen, release } = await cachedProviders.find(item)
+  const { frozen, release } = await providerStore.find(item)
   const platforms = Object.entries((frozen && release?.platforms) ?? {})
   return new Map(platforms.map(([platform, { digest }]) => [platform, digest]))
 }

@@ -22,7 +22,7 @@ export interface UnpublisherParts {
   readonly cache: CachedCopies
   readonly fleet: FleetCopies | undefined
   /** Runs a change of a tombstone, and makes all replicas read the tombstones again. */
-  readonly announcing: (name: string, write: () => Promise<void>) => Promise<void>
+  readonly withAnnouncement: (name: string, write: () => Promise<void>) => Promise<void>
   readonly pinsOf: (name: string) => readonly string[]
   readonly now: () => number
   readonly log: Log
@@ -70,13 +70,13 @@ export class Unpublisher {
    * @throws also MirrorError `ITEM_NOT_FOUND`, `REQUEST_INVALID`
    */
   unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
-    const { fleet, announcing, now } = this.#parts
+    const { fleet, withAnnouncement, now } = this.#parts
     return this.#serial.run('', async () => {
       const marked: [Target, Tombstone][] = []
       for (const { tombstone: earlier, digests, ...target } of await this.#findAll(item)) {
         const unpublishedAt = earlier?.unpublishedAt ?? now()
         const tombstone = { item: tombstoneName(target.item), unpublishedAt, digests }
-        await announcing(tombstone.item, () => target.origin.tombstones.put(tombstone))
+        await withAnnouncement(tombstone.item, () => target.origin.tombstones.put(tombstone))
         marked.push([target, tombstone])
       }
       // Origins with the same directory share archives, so all records must be deleted before any archive.
@@ -88,7 +88,7 @@ export class Unpublisher {
       for (const [target, tombstone] of isForgotten ? marked : []) {
         // Another replica may still be fetching the version, and would never see its tombstone.
         await fleet?.forget(target.item)
-        await announcing(tombstone.item, () => target.origin.tombstones.delete(tombstone))
+        await withAnnouncement(tombstone.item, () => target.origin.tombstones.delete(tombstone))
       }
       return { address: formatItemAddress(item), version: item.version, removed, remaining, forgotten: isForgotten }
     })
@@ -109,7 +109,7 @@ export class Unpublisher {
     const origin = origins().get(hostname)
     const known = await origin?.tombstones.recent()
     if (origin === undefined || !known?.size) return
-    const cached = new Set(cache.namesAt(hostname).map(toTombstoneName))
+    const cached = new Set(cache.listItemNames(hostname).map(toTombstoneName))
     const isDue = (tombstone: Tombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
     if (![...known.values()].some(isDue)) return
     // An operator may have freed a number meanwhile.
@@ -135,7 +135,7 @@ export class Unpublisher {
     const [name, digests] = [tombstoneName(item), await cache.findDigests(item)]
     this.#released.set(name, [...new Set([...(this.#released.get(name) ?? []), ...digests])])
     const names = await cache.forget(item)
-    origin.index.forget()
+    origin.index.invalidate()
     return { removed: names.map((each) => `${each} in the cache`), remaining: [] }
   }
 
@@ -192,7 +192,7 @@ export class Unpublisher {
       tombstone,
       places: files.flatMap(({ places }) => places),
       isInDirectory: Boolean(files[0]?.places.length),
-      cached: cache.namesAt(item.address.hostname).filter((each) => toTombstoneName(each) === name),
+      cached: cache.listItemNames(item.address.hostname).filter((each) => toTombstoneName(each) === name),
       digests: [...new Set(digests)],
     }
   }

@@ -14,7 +14,7 @@ const PAUSE_MS = 5_000
 /** How long a starting mirror waits for the tombstones, before it serves its cache. */
 const START_WAIT_MS = 3_000
 
-export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'announcing'> {
+export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'withAnnouncement'> {
   readonly inHouse: InHouseOrigins
   readonly activity: Activity
   /** Undefined without other replicas. */
@@ -29,7 +29,7 @@ export function createUnpublishing(parts: UnpublishingParts) {
     ...parts,
     origins: () => inHouse.all(),
     fleet: fleet?.copies,
-    announcing: (name, write) => fleet?.store.changes.announcing(TOPIC, [name], write) ?? write(),
+    withAnnouncement: (name, write) => fleet?.store.changes.withAnnouncement(TOPIC, [name], write) ?? write(),
   })
   /** When the tombstones of each origin must be read again. */
   const dueAt = new Map<Hostname, number>()

@@ -122,13 +122,14 @@ async function buildReleaseMetadata(
   query: ReleaseQuery,
   parts: UpstreamParts,
 ): Promise<ReleaseClaim> {
-  const { address, platforms, extend } = query
+  const { address, platforms, includeUnlistedPlatforms } = query
   const urlOf = (name: string): string => new URL(`https://${formatProviderAddress(address)}/${name}`).href
   const { keys, sums, signature } = await signedChecksums(release, parts)
   const sumsUrl = urlOf(`terraform-provider-${address.type}_${release.version}_SHA256SUMS`)
   const signatureUrl = `${sumsUrl}.sig`
   const protocols = [...release.protocols]
-  const others = extend || platforms.length === 0 ? release.packages.map(({ platform }) => platform) : []
+  const others =
+    includeUnlistedPlatforms || platforms.length === 0 ? release.packages.map(({ platform }) => platform) : []
   const requested = new Map([...platforms, ...others].map((platform) => [formatPlatform(platform), platform]))
   const entries = [...requested].map(async ([name, platform]): Promise<PlatformClaim> => {
     const found = release.packages.find((each) => formatPlatform(each.platform) === name)

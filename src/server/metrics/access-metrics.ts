@@ -32,11 +32,11 @@ export class AccessMetrics implements PolicyObserver {
   }
 
   /** A client was denied access. */
-  refused(code: ErrorCode): void {
+  denied(code: ErrorCode): void {
     this.#denials.inc({ code })
   }
 
-  objected({ policy, rule, enforced }: Objection): void {
+  policyViolated({ policy, rule, enforced }: Objection): void {
     this.#violations.inc({ policy, rule, enforced: String(enforced) })
   }
 

@@ -3,9 +3,9 @@ import { Counter, Histogram, type Registry } from 'prom-client'
 /** What the admin API reports to the metrics, which implement this. Methods never throw. */
 export interface AdminObserver {
   /** A request has ended; `route` is the template, never the path itself. */
-  adminAnswered(response: { readonly route: string; readonly status: number; readonly seconds: number }): void
+  adminRequestEnded(response: { readonly route: string; readonly status: number; readonly seconds: number }): void
   /** A request came without a token, or with a wrong or expired one. */
-  tokenRefused(reason: 'missing' | 'wrong' | 'expired'): void
+  tokenRejected(reason: 'missing' | 'wrong' | 'expired'): void
   /** A change could not be written to the audit log. */
   auditFailed(): void
 }
@@ -45,12 +45,12 @@ export class AdminMetrics implements AdminObserver {
     })
   }
 
-  adminAnswered({ route, status, seconds }: Parameters<AdminObserver['adminAnswered']>[0]): void {
+  adminRequestEnded({ route, status, seconds }: Parameters<AdminObserver['adminRequestEnded']>[0]): void {
     this.#requests.inc({ route, status: String(status) })
     this.#seconds.observe({ route }, seconds)
   }
 
-  tokenRefused(reason: 'missing' | 'wrong' | 'expired'): void {
+  tokenRejected(reason: 'missing' | 'wrong' | 'expired'): void {
     this.#rejectedTokens.inc({ reason })
   }
 

@@ -120,7 +120,7 @@ class ProviderMetrics {
   }
 
   count(name: string, { outcome, bytes, times }: { outcome: string; bytes: number; times: number }): void {
-    const provider = this.#labels.of(name)
+    const provider = this.#labels.toLabel(name)
     this.#outcomes.add(outcome)
     this.#requests.inc({ provider, outcome }, times)
     this.#bytes.inc({ provider }, bytes)

@@ -40,22 +40,22 @@ export class InstanceMetrics {
   }
 
   /** Sets the constant values. */
-  describe({ version, sealed }: { version: string; sealed: boolean }): void {
+  setInfo({ version, sealed }: { version: string; sealed: boolean }): void {
     this.#buildInfo.set({ version, node_version: process.version }, 1)
     this.#sealed.set(sealed ? 1 : 0)
   }
 
   /** Sets whether the mirror serves requests. */
-  showReady(ready: boolean): void {
+  setReady(ready: boolean): void {
     this.#ready.set(ready ? 1 : 0)
   }
 
-  showSeed({ hasFailed }: { hasFailed: boolean }): void {
+  setSeedStatus({ hasFailed }: { hasFailed: boolean }): void {
     this.#seedFailed.set(Number(hasFailed))
   }
 
   /** Sets the expiry of a certificate. In a PEM chain, the first one counts. */
-  showCertificate(certificate: 'server' | 'authority', pem: string): void {
+  setCertificateExpiry(certificate: 'server' | 'authority', pem: string): void {
     this.#certificate.set({ certificate }, new X509Certificate(pem).validToDate.getTime() / 1_000)
   }
 }

@@ -1,7 +1,7 @@
 import { Counter, Gauge, type Registry } from 'prom-client'
 import type { JobObserver, ObservedJobState } from '../cache/observer.ts'
 
-type Kind = Parameters<JobObserver['jobMoved']>[0]['kind']
+type Kind = Parameters<JobObserver['jobStateChanged']>[0]['kind']
 
 export class JobMetrics implements JobObserver {
   readonly #open: Gauge<'kind' | 'state'>
@@ -34,7 +34,7 @@ export class JobMetrics implements JobObserver {
     })
   }
 
-  jobMoved({ kind, from, to }: { kind: Kind; from?: ObservedJobState | undefined; to: ObservedJobState }): void {
+  jobStateChanged({ kind, from, to }: { kind: Kind; from?: ObservedJobState | undefined; to: ObservedJobState }): void {
     if (from !== undefined && isOpen(from)) this.#open.dec({ kind, state: from })
     if (isOpen(to)) this.#open.inc({ kind, state: to })
     else this.#ended.inc({ kind, state: to })

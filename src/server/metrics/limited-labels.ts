@@ -24,7 +24,7 @@ export class LimitedLabels {
   }
 
   /** The label for a value that is used now. */
-  of(value: string): string {
+  toLabel(value: string): string {
     const now = this.#now()
     if (!this.#usedAt.delete(value) && this.#usedAt.size >= this.#options.max && !this.#makeRoom(now)) return 'other'
     this.#usedAt.set(value, now)

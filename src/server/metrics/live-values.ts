@@ -21,11 +21,11 @@ const STATFS_MS = 1_000
 export function showLiveValues(metrics: Metrics, values: LiveValues): void {
   const { isReady, origins, countItems, certificates, dataDir } = values
   metrics.onRead(() => {
-    metrics.instance.showReady(isReady())
-    metrics.upstream.showOrigins(origins())
-    for (const kind of ITEM_KINDS) metrics.storage.showCachedItems(kind, countItems(kind))
+    metrics.instance.setReady(isReady())
+    metrics.upstream.setOriginStates(origins())
+    for (const kind of ITEM_KINDS) metrics.storage.setCachedItems(kind, countItems(kind))
     for (const [name, pem] of Object.entries(certificates())) {
-      if (pem !== undefined) metrics.instance.showCertificate(name as 'server' | 'authority', pem)
+      if (pem !== undefined) metrics.instance.setCertificateExpiry(name as 'server' | 'authority', pem)
     }
   })
   let measuring: Promise<void> | undefined
@@ -41,8 +41,8 @@ export function showLiveValues(metrics: Metrics, values: LiveValues): void {
 async function measureDisk(metrics: Metrics, dataDir: string): Promise<void> {
   try {
     const { bavail, blocks, bsize } = await statfs(dataDir)
-    metrics.storage.showDisk({ free: bavail * bsize, size: blocks * bsize })
+    metrics.storage.setDiskUsage({ free: bavail * bsize, size: blocks * bsize })
   } catch {
-    metrics.storage.showDisk({ free: undefined, size: undefined })
+    metrics.storage.setDiskUsage({ free: undefined, size: undefined })
   }
 }

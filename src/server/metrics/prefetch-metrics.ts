@@ -25,7 +25,7 @@ export class PrefetchMetrics {
     })
   }
 
-  show({ fetched, used, unusedBytes }: { fetched: number; used: number; unusedBytes: number }): void {
+  setTotals({ fetched, used, unusedBytes }: { fetched: number; used: number; unusedBytes: number }): void {
     this.#fetched.reset()
     this.#fetched.inc(fetched)
     this.#used.reset()

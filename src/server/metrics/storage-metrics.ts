@@ -129,7 +129,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
     this.#evictedBytes.inc({ reason }, bytes)
   }
 
-  spaceRefused(): void {
+  rejectedForSpace(): void {
     this.#spaceRejections.inc()
   }
 
@@ -145,14 +145,14 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
   }
 
   /** Sets the number of cached items; undefined until all are counted. */
-  showCachedItems(itemKind: ItemKind, count: number | undefined): void {
+  setCachedItems(itemKind: ItemKind, count: number | undefined): void {
     const kind = KIND_LABELS[itemKind]
     if (count === undefined) this.#cachedItems.remove({ kind })
     else this.#cachedItems.set({ kind }, count)
   }
 
   /** Updates the given values of the disk usage. */
-  showDisk(use: DiskUse): void {
+  setDiskUsage(use: DiskUse): void {
     for (const [key, gauge] of this.#disk) if (key in use) gauge.set(use[key])
   }
 }

@@ -92,7 +92,7 @@ export class UpstreamMetrics implements UpstreamObserver {
     this.#inFlight.inc({ host: this.hostLabel(name) }, change)
   }
 
-  answered(name: string, status: number | 'error', durationMs: number): void {
+  responded(name: string, status: number | 'error', durationMs: number): void {
     const host = this.hostLabel(name)
     this.#requests.inc({ host, status: String(status) })
     this.#seconds.observe({ host }, durationMs / 1_000)
@@ -112,7 +112,7 @@ export class UpstreamMetrics implements UpstreamObserver {
   }
 
   /** Sets the current health of each configured origin. */
-  showOrigins(states: readonly OriginState[]): void {
+  setOriginStates(states: readonly OriginState[]): void {
     this.#keyExpiry.reset()
     for (const { host: origin, health, lastAnswerAt, lastError, key } of states) {
       if (key?.expiresAt) this.#keyExpiry.set({ origin }, Date.parse(key.expiresAt) / 1_000)

@@ -29,7 +29,7 @@ export class VerificationMetrics implements MirrorObserver {
     })
   }
 
-  judged(verdict: Parameters<MirrorObserver['judged']>[0]): void {
+  verificationEnded(verdict: Parameters<MirrorObserver['verificationEnded']>[0]): void {
     this.#verdicts.inc({ verdict })
   }
 

@@ -9,7 +9,7 @@ export interface Call {
   /** Mirrors that the request has already passed through (see `terraform/protocol/hops.ts`). */
   readonly hops: readonly string[]
   /** Aborts when the caller gives up, for example because a job is canceled. Work that no one else needs then stops. */
-  readonly leaving?: AbortSignal
+  readonly cancelSignal?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
   /** A version list from before this time is fetched again, even if it is fresh. Milliseconds since 1970. */
@@ -22,9 +22,9 @@ export function ownCall(ms = DOCUMENT_LIMIT_MS): Call {
 }
 
 /** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
-export function originCall(leaving: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
+export function originCall(cancelSignal: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
   const { signal, remainingMs } = createDeadline(ms)
-  return { deadline: { signal: AbortSignal.any([signal, leaving]), remainingMs }, hops: [], leaving }
+  return { deadline: { signal: AbortSignal.any([signal, cancelSignal]), remainingMs }, hops: [], cancelSignal }
 }
 
 /**

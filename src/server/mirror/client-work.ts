@@ -17,7 +17,7 @@ export class ClientWork {
    * Waits at most `maxMs`, so that a mirror that is always busy still gets its jobs done.
    * @throws the reason of `signal`
    */
-  async giveWay({ maxMs, signal }: { maxMs: number; signal: AbortSignal }): Promise<void> {
+  async waitUntilIdle({ maxMs, signal }: { maxMs: number; signal: AbortSignal }): Promise<void> {
     signal.throwIfAborted()
     if (this.#running === 0) return
     const aborted = Promise.withResolvers<void>()

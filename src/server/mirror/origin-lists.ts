@@ -67,7 +67,7 @@ export interface ListKind<Address, List> {
    * Queries the origin.
    * @throws MirrorError for the origin's error response; `NOT_CACHED` if the mirror is sealed
    */
-  readonly ask: (address: Address, request: UpstreamRequest) => Promise<List>
+  readonly fetch: (address: Address, request: UpstreamRequest) => Promise<List>
   /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
   readonly parse: (stored: unknown) => List | undefined
   /** Called when a new list or a new 404 is cached for an address. */
@@ -142,10 +142,10 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /** The cached state of a list. Does not query the origin. */
-  async remembered(address: Address): Promise<RememberedList<List>> {
+  async peek(address: Address): Promise<RememberedList<List>> {
     const key = this.#key(address)
     const entry = await this.#find(key)
-    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.failureOf(key) }
+    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.getLastFailure(key) }
   }
 
   /** Waits until no refresh is running. */
@@ -192,7 +192,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     try {
       const at = now()
       using memory = new DisposableStack()
-      const list = await this.#kind.ask(address, { signal, hops, memory })
+      const list = await this.#kind.fetch(address, { signal, hops, memory })
       const { problems } = list
       if (problems.length > 0) {
         const { name, formatAddress } = this.#kind

@@ -64,6 +64,10 @@ export function waitFor<T>(work: Promise<T>, signal: AbortSignal, target: Origin
 }
 
 /** Describes a refresh with the deadline and the cancel signal of a request. */
-export function refreshFor<T>({ deadline, leaving }: Call, target: OriginWork, fetch: Refresh<T>['fetch']): Refresh<T> {
-  return { fetch, leaving, deadline: deadline.signal, timeoutError: () => slowOrigin(target) }
+export function refreshFor<T>(
+  { deadline, cancelSignal }: Call,
+  target: OriginWork,
+  fetch: Refresh<T>['fetch'],
+): Refresh<T> {
+  return { fetch, cancelSignal, deadline: deadline.signal, timeoutError: () => slowOrigin(target) }
 }

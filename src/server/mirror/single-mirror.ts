@@ -12,8 +12,8 @@ const versions: FleetVersions<unknown, never> = {
 }
 
 const releases: FleetReleases = {
-  consult: (_id, _context, lookUp) => lookUp(),
-  doubt: () => false,
+  syncAndLookUp: (_id, _context, lookUp) => lookUp(),
+  invalidate: () => false,
   checked() {},
   hasArchive: () => false,
 }
@@ -26,7 +26,7 @@ const archives: FleetArchives = {
 
 const modules: FleetModules = {
   fetch: (_id, { locate }) => locate().then((fetchFiles) => fetchFiles()),
-  keep: noop,
+  record: noop,
   find: noop,
   obtain: noop,
   publish: noop,

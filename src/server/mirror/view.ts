@@ -22,9 +22,9 @@ export interface View {
 /** How to fetch a response that lists versions, and how to remove versions from it. */
 export interface Listing<Document> {
   readonly get: () => Promise<CacheResult<Document>>
-  readonly versionsOf: (document: Document) => readonly Version[]
+  readonly getVersions: (document: Document) => readonly Version[]
   /** `notices` tell users when versions that are too new will appear. */
-  readonly keep: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
+  readonly filter: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
 }
 
 /** Applies the policies of a view. A hidden item fails with the same error as an item that does not exist. */
@@ -38,9 +38,9 @@ export interface Filter {
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
   /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */
-  narrow(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
+  narrowConstraint(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
   /** The policy violations of each version, based on cached data. Contacts no origin and reports nothing. */
-  judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>>
+  evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>>
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */

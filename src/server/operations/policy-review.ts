@@ -127,10 +127,10 @@ export class PolicyReview {
    * Returns why the global policy hides an item, or undefined if it does not.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
+  async findHiddenReason(name: string, { queriesOrigin }: { queriesOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
     const [violation] =
-      filter === undefined ? [] : await findViolations(filter, name, asksOrigin ? ownCall() : undefined)
+      filter === undefined ? [] : await findViolations(filter, name, queriesOrigin ? ownCall() : undefined)
     return violation && `it ${describeViolationEffect(violation)}`
   }
 
@@ -168,7 +168,7 @@ export class PolicyReview {
     callers: string,
   ): Promise<{ hidesAll: boolean; facts: Fact[] }> {
     const item = parseFullAddress(address)
-    const evaluated = [...(await filter.judgeVersions(item, await this.#findVersions(item)))]
+    const evaluated = [...(await filter.evaluateVersions(item, await this.#findVersions(item)))]
     const visible = evaluated
       .filter(([, violations]) => !violations.some(({ enforced }) => enforced))
       .map(([version]) => version)
@@ -189,7 +189,7 @@ export class PolicyReview {
   /** The versions that are cached or in the last list of the origin, ascending. */
   async #findVersions(item: ItemAddress): Promise<Version[]> {
     const versions = forAddress(this.#parts.kinds, item)
-    const listed = listedVersions(await versions.rememberedList()) ?? []
+    const listed = listedVersions(await versions.peekList()) ?? []
     return sortVersions(new Set([...listed, ...(await versions.cachedVersions())]))
   }
 
@@ -212,13 +212,13 @@ export class PolicyReview {
 /** `name` is a full address, with or without a version. With `context`, the origin is queried for missing facts. */
 async function findViolations(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
   const [address = '', version] = name.split(' ')
-  if (isRepositoryName(address)) return filter.judgeRepository(parseRepositoryName(address))
+  if (isRepositoryName(address)) return filter.evaluateRepository(parseRepositoryName(address))
   const item = parseFullAddress(address)
   if (version !== undefined && call !== undefined)
-    await filter.learn({ ...item, version: assertItemVersion(item.kind, version) }, call)
+    await filter.fetchProvenance({ ...item, version: assertItemVersion(item.kind, version) }, call)
   const evaluated =
-    version === undefined ? [] : (await filter.judgeVersions(item, [assertItemVersion(item.kind, version)])).values()
-  return [filter.judgeAddress(item), ...evaluated].flat()
+    version === undefined ? [] : (await filter.evaluateVersions(item, [assertItemVersion(item.kind, version)])).values()
+  return [filter.evaluateAddress(item), ...evaluated].flat()
 }
 
 async function explainUndated(filter: PolicyFilter, item: ItemAddress, versions: readonly Version[]): Promise<Fact[]> {

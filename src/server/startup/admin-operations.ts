@@ -72,7 +72,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     fleet?.jobs ?? new Jobs({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
   const activity = startActivity(mirror)
   const policyReview = createPolicyReview(mirror)
-  const restoration = new Restoration(parts)
+  const restorer = new Restoration(parts)
   const wanted = openWanted(mirror)
   const listing = new Stock(parts)
   const pinSets = new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
@@ -83,7 +83,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const verify = new Verify({
     ...parts,
     records: dataDirectory.records,
-    restoration,
+    restorer,
     rate: () => config.verify.rate,
     observer: metrics.storage,
   })
@@ -97,7 +97,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     mode: config.mode,
     startedAt: now(),
     traffic: () => metrics.totals(),
-    space: async () => ({ ...(await space.figures()), evictions: (await metrics.totals()).evictions }),
+    space: async () => ({ ...(await space.getStats()), evictions: (await metrics.totals()).evictions }),
     quarantine: () => dataDirectory.measureQuarantine(),
     prefetch: mirror.prefetch?.figures,
   })
@@ -105,10 +105,10 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const unpublishing = createUnpublishing({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
   jobs.register(warm.kind)
   jobs.register(verify)
-  const { isImporting, ...transfer } = createTransfer(mirror, { wanted, restoration })
+  const { isImporting, ...transfer } = createTransfer(mirror, { wanted, restoration: restorer })
   return {
     replica: fleet?.replica,
-    fleet: fleet?.stock,
+    fleet: fleet?.inventory,
     jobs,
     warm: {
       plan: (request, signal) => warm.plan(request, signal),
@@ -117,7 +117,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     verify: {
       start: async (request) => jobs.start(verify, { ...request, prefix: await resolvePrefix(mirror, request) }),
     },
-    stock: {
+    cacheListing: {
       listPackages: (...query) => listing.list('provider', ...query),
       listModules: (...query) => listing.list('module', ...query),
     },
@@ -208,7 +208,10 @@ function createPolicyReview({ access, inventory, usage, kinds, git, now }: Mirro
     async listRequested() {
       await inventory.whenComplete(AbortSignal.timeout(INVENTORY_MS))
       const cached = [...inventory.all(), ...((await git?.operations.all()) ?? [])]
-      return [...cached.map(({ name }) => [name, usage.of(name).lastUsedAt ?? 0] as const), ...access.listObjected()]
+      return [
+        ...cached.map(({ name }) => [name, usage.of(name).lastUsedAt ?? 0] as const),
+        ...access.listViolatingRequests(),
+      ]
     },
     now,
   })
@@ -231,6 +234,6 @@ function createWarm(mirror: Mirror, policyReview: PolicyReview, pinSets: Pins): 
       return [...inHouse, config.publicUrl].some((url) => url && nameOf(url) === nameOf(`https://${written}`))
     },
     clientView: () => access.views.get(undefined),
-    findHiding: async (name, how) => config.policy && (await policyReview.findHiding(name, how)),
+    findHiddenReason: async (name, how) => config.policy && (await policyReview.findHiddenReason(name, how)),
   })
 }

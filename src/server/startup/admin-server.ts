@@ -53,7 +53,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   const { operations, ready, identity, onHandshakeFailure } = options
   await using opened = new AsyncDisposableStack()
   const token = await openAdminToken(config.token, stateDir)
-  const operators = new Operators(token, now, (jwt, required) => access.identities?.decide(jwt, required))
+  const operators = new Operators(token, now, (jwt, required) => access.identities?.verify(jwt, required))
   operators.replace(config.tokens ?? {})
   const journal = opened.use(await state.journal(AUDIT_JOURNAL))
   const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })
@@ -72,9 +72,9 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   // They are separate apps, so a console session never grants access to the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)
   const pages = createRequestListener<AdminEnv>(consoleApp, {
-    account: accountForAdmin(parts),
+    recorder: accountForAdmin(parts),
     proxies: parts.proxies,
-    findRefusal: ({ url = '' }) => findHostileTarget(url),
+    findRejection: ({ url = '' }) => findHostileTarget(url),
   })
   const isSocket = 'socket' in config.listen
   const listener = await openListener({

@@ -96,15 +96,15 @@ async function listContents(
   repositories: RepositoryOperations | undefined,
   signal: AbortSignal,
 ) {
-  if (fleet !== undefined) return await fleet.stock.recentContents(signal)
+  if (fleet !== undefined) return await fleet.inventory.recentContents(signal)
   await inventory.whenComplete(signal)
   return { items: inventory.all(), copies: (await repositories?.all()) ?? [] }
 }
 
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
 function createCatalog(parts: Foundation & UseCases, repositories: RepositoryOperations | undefined): Catalog {
-  const { blobs, pins, cachedModules, calls, sources, inHouse, kinds, fleet, now } = parts
-  const listing = fleet?.stock ?? new Stock(parts)
+  const { blobs, pins, moduleStore, calls, sources, inHouse, kinds, fleet, now } = parts
+  const listing = fleet?.inventory ?? new Stock(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
     contents: (signal) => listContents(parts, repositories, signal),
@@ -114,7 +114,7 @@ function createCatalog(parts: Foundation & UseCases, repositories: RepositoryOpe
     releaseTags: async (address) => (await repositories?.releaseTags(address)) ?? new Map(),
     listPublished: inHouse.listPublished,
     moduleDocs: createModuleDocsReader({
-      cachedModules,
+      moduleStore,
       blobs,
       calls,
       upstreamFor: ({ address }) => inHouse.find(address.hostname)?.modules,

@@ -38,7 +38,7 @@ async function listStored({ inventory, usage, fleet, git }: Mirror, signal: Abor
     })
   }
   signal.throwIfAborted()
-  const shared = await fleet?.stock.contents(signal)
+  const shared = await fleet?.inventory.contents(signal)
   await fleet?.pins.readAll()
   const copies = git === undefined ? [] : [...(await git.operations.all()), ...(shared?.copies ?? [])]
   const all = [

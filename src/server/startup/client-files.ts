@@ -30,7 +30,7 @@ export async function writeClientFiles(config: Config): Promise<void> {
 
 function formatFiles({ listen, origins, git }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
-  const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasOwnAuthority: false })
+  const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
   const inModules = MODULE_DIRECTORIES.map((directory) => `[includeIf "gitdir:**/${directory}/"]\n\tpath = git-rules\n`)
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),

@@ -116,7 +116,7 @@ export class ConfiguredAccess {
       (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
-    const login = auth?.login && (await this.#loadIssuers()).offerLogin(auth)
+    const login = auth?.login && (await this.#loadIssuers()).createLoginDiscovery(auth)
     return () => {
       this.#callers = callers
       this.#login = login
@@ -158,13 +158,13 @@ export class ConfiguredAccess {
    * Records a date from another mirror, unless the version has a date.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async noteReleaseDate(address: string, version: Version, at: number): Promise<void> {
+  async recordReleaseDate(address: string, version: Version, at: number): Promise<void> {
     const history = this.#history
     if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
   }
 
   /** The items requested in violation of a policy since startup, each with the time of the last request. */
-  listObjected(): Iterable<readonly [string, number]> {
+  listViolatingRequests(): Iterable<readonly [string, number]> {
     return this.#violations.listRequested()
   }
 
@@ -190,7 +190,7 @@ export class ConfiguredAccess {
     const shown = new LRUCache<string, boolean>({ max: 1_000, memoMethod: (host) => showsOrigin(policies, host) })
     const { sources } = this.#infrastructure
     const filter = new PolicyFilter(policies, {
-      research: this.#releaseDates,
+      provenance: this.#releaseDates,
       report: this.#violations,
       sources,
       now: this.#sharedNow,
@@ -198,16 +198,22 @@ export class ConfiguredAccess {
     return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
   }
 
-  async #openAuth(auth: AuthConfig, config: Config, viewOf: (name: string | undefined) => View): Promise<Callers> {
+  async #openAuth(
+    auth: AuthConfig,
+    config: Config,
+    getPolicyView: (name: string | undefined) => View,
+  ): Promise<Callers> {
     const { now, log } = this.#infrastructure
     const { stateDir, strictAccess: isStrict } = config
     const identities =
-      auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities, isStrict)
+      auth.identities.length === 0
+        ? undefined
+        : await (await this.#loadIssuers()).createVerifier(auth.identities, isStrict)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
     const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
     const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
-    const gate = new AuthGate({ auth, isStrict, viewOf, links, identities, findSession, now, log })
+    const gate = new AuthGate({ auth, isStrict, getPolicyView, links, identities, findSession, now, log })
     // Mirrors that serve one name share the key of their links, and it survives a restart.
     return { gate, identities, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
   }

@@ -46,13 +46,13 @@ export type Fleet = ReturnType<typeof createFleet>
 
 /** Puts the shared parts together. `releases` is not called before the use cases are complete. */
 export function createFleet(store: SharedStore, infrastructure: Foundation, releases: () => Releases) {
-  const { config, dataDirectory, blobs, holds, pins, removal, cachedProviders, cachedModules } = infrastructure
+  const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
   const releaseBlob = (digest: string): void =>
-    store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
+    store.waits.runInBackground('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
   const cacheList = (item: ItemAddress): Promise<void> =>
-    item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
-  const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, cacheList(item))
+    item.kind === 'provider' ? versions.provider.cacheList(item.address) : versions.module.cacheList(item.address)
+  const cacheVersionList = (item: ItemAddress): void => store.waits.runInBackground(LIST_VERSIONS, cacheList(item))
   const sharedPins = new SharedPins(store, pins)
   const parts: FleetParts = {
     store,
@@ -65,7 +65,7 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
     isUnpublished: (name) => infrastructure.inHouse.isUnpublished(name),
     removal,
     releaseBlob,
-    rememberVersions,
+    cacheVersionList,
     metadata: dataDirectory.metadata,
     observer: metrics.verification,
     shutdown,
@@ -76,12 +76,12 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
   const providerParts = {
     ...parts,
     resumeUpload,
-    cachedProviders,
+    providerStore,
     releases,
-    trust: new SharedTrust(store, cachedProviders),
+    trust: new SharedTrust(store, providerStore),
   }
   const releaseSync = new ReleaseSync(providerParts)
-  const moduleSync = new ModuleSync({ ...parts, cachedModules })
+  const moduleSync = new ModuleSync({ ...parts, moduleStore })
   const archives: SharedArchives = new SharedArchives(providerParts, releaseSync)
   const kinds: SharedKinds = {
     provider: shareProviders(releaseSync, { ...providerParts, archives }),
@@ -112,7 +112,7 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
     now: () => store.bucket.now(),
     pins: sharedPins,
     usage,
-    stock: new FleetStock({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
+    inventory: new FleetStock({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
     copies: new SharedCopies(operatorParts),
     shareRepositories: (local: Omit<FleetSourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
@@ -120,7 +120,8 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
     sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
-    exchange: (id: ItemVersion) => store.waits.patiently(() => forAddress(kinds, id).exchange(id.version)),
+    exchange: (id: ItemVersion) =>
+      store.waits.retryUntilOutageTimeout(() => forAddress(kinds, id).exchange(id.version)),
     isPurged: (id: ItemVersion) => forAddress(kinds, id).isPurged(id),
     async maintain(signal: AbortSignal) {
       await store.signAgain(signal)
@@ -137,9 +138,9 @@ export function createFleet(store: SharedStore, infrastructure: Foundation, rele
       store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
       if (config.mode === 'sealed') {
         store.repeat(LIST_VERSIONS, RENEW_LISTS_MS, async () => {
-          for await (const address of cachedProviders.records.providers())
-            await versions.provider.remember(address, { renew: true })
-          for await (const address of cachedModules.modules()) await versions.module.remember(address, { renew: true })
+          for await (const address of providerStore.records.providers())
+            await versions.provider.cacheList(address, { renew: true })
+          for await (const address of moduleStore.modules()) await versions.module.cacheList(address, { renew: true })
         })
       }
       if (limits !== undefined)

@@ -29,7 +29,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   }
   let programKeys = await readAllProgramKeys(config)
   const metrics = new Metrics({ origins: originKeys, ...config.metrics })
-  metrics.instance.describe({ version, sealed: config.mode === 'sealed' })
+  metrics.instance.setInfo({ version, sealed: config.mode === 'sealed' })
   const common = { config, version, metrics, shutdown, now, log }
 
   const storage = await openStorage({ ...options, ...common }, opened)
@@ -42,8 +42,13 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
       (await (await import('./shared-store.ts')).openSharedStore(config.shared, { ...common, state, blobs })),
   )
 
-  const keyStateOf = (hostname: string) => inHouse.find(hostname)?.keys.describe()
-  const origins: OriginStates = new OriginStates({ origins: config.origins, keyOf, keyStateOf, now })
+  const getSigningKeyStatus = (hostname: string) => inHouse.find(hostname)?.keys.describe()
+  const origins: OriginStates = new OriginStates({
+    origins: config.origins,
+    findOriginKey: keyOf,
+    getSigningKeyStatus,
+    now,
+  })
   const instanceId = randomUUID()
   const forOrigins = { ...common, workspaces, states: origins }
   const connections = { instanceId, userAgent: `Terramirror/${version}`, observer: metrics.upstream }
@@ -109,7 +114,7 @@ function createSources(
     isSealed,
     canFetch: (host: string) => hasBucket || !isSealed(host),
     parentOf: config.parent && ((host: string) => upstreamsOf(host)?.clients.parent()),
-    providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.for(host),
+    providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.providersFor(host),
     modules: (host: Hostname) => inHouse.find(host)?.modules ?? upstreamsOf(host)?.modulesFor(host),
     signer: {
       sign: inHouse.sign,

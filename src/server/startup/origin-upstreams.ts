@@ -115,7 +115,7 @@ export class OriginUpstreams implements AsyncDisposable {
    * The upstream for an origin's providers, or for a program's releases.
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`
    */
-  for(hostname: Hostname): ProviderUpstream {
+  providersFor(hostname: Hostname): ProviderUpstream {
     const program = this.#parts.config.programs && findProgramAt(hostname)
     return program ? this.#releaseSite(program) : this.#origin(hostname).upstream
   }
@@ -157,7 +157,7 @@ export class OriginUpstreams implements AsyncDisposable {
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })
         : noModules(hostname, networkMirror)
-    const watch = states.watch(hostname)
+    const watch = states.getRecorder(hostname)
     const origin = { upstream: watchProviders(upstream, watch), modules: watchModules(modules, watch), client }
     const cache = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
     cache.set(hostname, origin)
@@ -208,7 +208,7 @@ export class OriginUpstreams implements AsyncDisposable {
   }
 
   /** The git client for a host in the `git` section. It connects only to this host, or to its `url`. */
-  repositoriesOf(host: string): GitRepositories {
+  getGitFetcher(host: string): GitRepositories {
     const known = this.#repositories.get(host)
     if (known !== undefined) return known
     const { config, workspaces } = this.#parts

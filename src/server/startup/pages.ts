@@ -58,7 +58,7 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
       createPage({
         ...stateFor(visit),
         origins: origins().filter(({ host }) => visit.view.allowsOrigin(host as Hostname)),
-        authorityPem: () => identity?.authorityPem?.(),
+        caPem: () => identity?.caPem?.(),
         identities: config.auth && identitiesShownTo(visit, config.auth),
         gitHosts: createClientProfile(config, visit.view).git,
         servesInstaller: config.installer.enabled,

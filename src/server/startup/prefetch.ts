@@ -22,11 +22,11 @@ export async function startPrefetch(parts: Foundation & UseCases, access: Config
   const prefetch = new Prefetch({
     ...common,
     everyMs: every,
-    share: new PrefetchShare({ ...common, maxBytes }),
+    quota: new PrefetchShare({ ...common, maxBytes }),
     source: new AllowedSource({ ...common, views }),
   })
-  metrics.onRead(() => metrics.prefetch.show(prefetched.figures()))
-  return { figures: () => prefetched.figures(), stopped: prefetch.run() }
+  metrics.onRead(() => metrics.prefetch.setTotals(prefetched.statistics()))
+  return { figures: () => prefetched.statistics(), stopped: prefetch.run() }
 }
 
 /** The names of the policies that callers can have; undefined stands for the global policy alone. */

@@ -31,15 +31,15 @@ interface PublicServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'
 
 /** Serves clients. The caller closes the result. @throws MirrorError `CONFIGURATION` if the address cannot be used */
 export async function openPublicServer(mirror: Mirror, options: PublicServerOptions): Promise<Listener> {
-  const { config, providers, modules, cachedModules, git, fleet, access, metrics, view, instanceId, log } = mirror
+  const { config, providers, modules, moduleStore, git, fleet, access, metrics, view, instanceId, log } = mirror
   const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options
   const gate = () => access.gate
   const proxies = () => access.proxies
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
   const history = withWants(createRequestHistory(activity, isIdentity), wanted, mirror.sources)
-  const account = new RequestAccount({ log, metrics, history })
-  const documents = new HotDocuments(account)
-  const front = new ConnectionFront({ documents, gate, proxies, idleMs: KEEP_ALIVE_MS })
+  const recorder = new RequestAccount({ log, metrics, history })
+  const responseCache = new HotDocuments(recorder)
+  const socketFastPath = new ConnectionFront({ responseCache, gate, proxies, idleMs: KEEP_ALIVE_MS })
   const page = await createPageParts(mirror, identity)
   const ownOrigin = {
     origins: () => config.origins,
@@ -56,19 +56,19 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     uncompressed: mirror.uncompressed,
     modules,
     sources: mirror.sources,
-    everything: view,
+    unrestrictedView: view,
     programKeys: mirror.programKeys,
-    profileOf: (callerView) => createClientProfile(config, callerView),
+    getClientProfile: (callerView) => createClientProfile(config, callerView),
     allowsDirectDownload: (callerView, item) =>
-      allowsDirectDownload(callerView, item, { config, cachedModules, fleet: fleet?.modules }),
+      allowsDirectDownload(callerView, item, { config, moduleStore, fleet: fleet?.modules }),
     login: () => access.login,
     sessions: access.sessions,
     instanceId,
     delivery: config.archives.delivery,
-    documents,
+    responseCache,
     lifecycle,
     metrics,
-    originOf: (incoming) => findOwnOrigin(incoming, ownOrigin),
+    getImplicitOrigin: (incoming) => findOwnOrigin(incoming, ownOrigin),
   })
   const maxConnections = fitOpenFiles(config.listen.maxConnections, log)
   return await openListener({
@@ -79,16 +79,16 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     handle: createPublicListener(app, {
       gate,
       proxies,
-      account,
+      recorder,
       publicUrl: config.publicUrl,
       denialApp: createDenialApp(page),
-      serveHot: createFrontPath(documents),
-      front,
+      requestFastPath: createFrontPath(responseCache),
+      socketFastPath,
       // The other connections stay available for health checks, repeated metadata requests and a quick 503.
       maxRequests: Math.floor(maxConnections / 2),
-      findRefusal: (incoming) => findPublicRefusal(incoming, git && isGitRequest),
+      findRejection: (incoming) => findPublicRefusal(incoming, git && isGitRequest),
     }),
-    accept: (socket, handOver) => front.accept(socket, handOver),
+    accept: (socket, handOver) => socketFastPath.accept(socket, handOver),
     onHandshakeFailure,
     takesJwts: () => access.identities !== undefined,
     onOversizedHeaders: (message) => log.warn({ status: 431 }, message),
@@ -103,8 +103,8 @@ async function createPageParts(mirror: Mirror, identity: TlsIdentity | undefined
     pages: () => (pages ??= import('./pages.ts').then(({ createPages }) => createPages(mirror, identity, manual))),
     manual,
     browserLogin: () => mirror.access.browserLogin,
-    authorityPem: () => identity?.authorityPem?.(),
-    readAuthorityBundle: async () => identity?.readAuthorityBundle?.(),
+    caPem: () => identity?.caPem?.(),
+    readCaBundle: async () => identity?.readCaBundle?.(),
     publicUrl: mirror.config.publicUrl,
   }
 }

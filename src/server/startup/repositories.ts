@@ -28,7 +28,7 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
   const copies = createCopies(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
   const space = new RepositorySpace({ copies, pins, usage, observer: metrics.storage, onChange, now, log })
-  ledger.alsoEvictBy({
+  ledger.setOtherEvictors({
     first: () => space.evict(LONG_UNUSED_MS),
     // Which copy was used least recently is known only when all are loaded.
     last: () => space.load().then(() => space.evict(0)),
@@ -39,8 +39,8 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
   const isAllowed = (address: RepositoryAddress): boolean => isIncluded(parts, address)
   const source = fleetSource ?? createSource(parts, stored)
   const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true
-  const spellings = new Spellings({ ...stored, source, isAllowed, isCaseSensitive })
-  const common = { ...stored, source, spellings, usage, pins, isAllowed, shutdown, now }
+  const caseResolver = new Spellings({ ...stored, source, isAllowed, isCaseSensitive })
+  const common = { ...stored, source, caseResolver, usage, pins, isAllowed, shutdown, now }
   const updates = new RepositoryUpdates({ ...common, observer: metrics.verification })
   fleetSource?.follow(updates)
   const operations = createRepositoryOperations({ ...common, hosts: () => parts.config.git, updates })
@@ -59,20 +59,20 @@ function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
     directory: join(dataDirectory.dataDir, 'git'),
     workspaces,
     maxBytes: () => config.archives.maxArchiveSize,
-    repositoriesOf: (host) => {
+    getGitFetcher: (host) => {
       if (upstreams === undefined) throw new Error('a sealed mirror contacts no origin')
-      return upstreams.repositoriesOf(host)
+      return upstreams.getGitFetcher(host)
     },
-    settingsOf: (host) => {
+    getHostSettings: (host) => {
       const { url = `https://${host}/`, commitsById = host === 'github.com' ? 'pullRequests' : 'any' } = {
         ...config.git[host],
         ...(config.parent && gitHostAt(config.parent, host)),
       }
       return { base: url, allowsUnlisted: commitsById === 'any', isMirror: config.parent !== undefined }
     },
-    mayFollow: (from, to) =>
+    mayFollowRename: (from, to) =>
       isIncluded(parts, to) && [...access.views.values()].every((view) => hides(view, from) || !hides(view, to)),
-    pinnedOf: (address) => parts.pins.refsOf(formatRepositoryAddress(address)).map(({ commit }) => commit),
+    getPinnedCommits: (address) => parts.pins.refsOf(formatRepositoryAddress(address)).map(({ commit }) => commit),
     shutdown: parts.shutdown,
     keepsDamaged: (host) => !parts.sources.canFetch(host),
   })
@@ -84,5 +84,5 @@ function isIncluded({ config: { git } }: Foundation, address: RepositoryAddress)
 }
 
 function hides({ filter }: PolicyView, address: RepositoryAddress): boolean {
-  return filter?.judgeRepository(address).some(({ enforced }) => enforced) ?? false
+  return filter?.evaluateRepository(address).some(({ enforced }) => enforced) ?? false
 }

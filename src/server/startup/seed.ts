@@ -53,7 +53,7 @@ export class Seed {
     const problems = await this.#importAll(record, signal)
     const result = { ...record, problems, hasSucceeded: record.hasSucceeded || problems.length === 0 }
     if (!isDeepStrictEqual(result, stored)) await this.#save(result)
-    metrics.instance.showSeed({ hasFailed: problems.length > 0 })
+    metrics.instance.setSeedStatus({ hasFailed: problems.length > 0 })
     if (!result.hasSucceeded)
       throw seedError(['cannot start, because the seed was not imported', ...problems].join('\n'))
     if (problems.length > 0) log.error({ problems }, LATER_FAILURE)
@@ -70,7 +70,7 @@ export class Seed {
         await this.import()
       } catch (err) {
         if (this.#closed.signal.aborted) return
-        this.#mirror.metrics.instance.showSeed({ hasFailed: true })
+        this.#mirror.metrics.instance.setSeedStatus({ hasFailed: true })
         this.#mirror.log.error({ err }, LATER_FAILURE)
       }
     })
@@ -131,7 +131,7 @@ export class Seed {
       size += chunk.length
     })
     const options = { layout: 'export', signature: await this.#readSignature(path) } as const
-    const { items, changes = [], gaps = [], signer } = await this.#imports.take(bytes, signal, options)
+    const { items, changes = [], gaps = [], signer } = await this.#imports.importArchive(bytes, signal, options)
     signal.throwIfAborted()
     for (const change of changes) log.info({ file: path }, change)
     for (const { reason } of gaps) log.warn({ file: path }, `gap: ${reason}`)

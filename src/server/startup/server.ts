@@ -25,7 +25,7 @@ export interface RunningServer {
   /** PEM file with our CA, for clients; undefined unless `tls: auto`. */
   readonly caFile: string | undefined
   /** The certificate in `caFile` when the server started. */
-  readonly authorityPem: string | undefined
+  readonly caPem: string | undefined
   /** PEM file with our CA and the public roots. */
   readonly caBundleFile: string | undefined
   /** The admin API's local URL, ending with `/`. `unix:PATH` for a socket, and undefined for `off`. */
@@ -70,7 +70,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     isReady: () => lifecycle() === 'ready',
     origins: () => mirror.origins.list([]),
     countItems: (kind) => (inventory.isComplete ? inventory.count(kind) : undefined),
-    certificates: () => ({ server: identity?.certificatePem(), authority: identity?.authorityPem?.() }),
+    certificates: () => ({ server: identity?.certificatePem(), authority: identity?.caPem?.() }),
     dataDir: config.dataDir,
   })
   const tls = { identity, onHandshakeFailure: createHandshakeLog(log) }
@@ -101,7 +101,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     url: config.publicUrl ?? urlOf(config.listen, { port: listener.port, secure: identity !== undefined }),
     port: listener.port,
     caFile: identity?.caFile,
-    authorityPem: identity?.authorityPem?.(),
+    caPem: identity?.caPem?.(),
     caBundleFile: identity?.caBundleFile,
     adminUrl: admin?.url,
     reload: createReload(mirror, admin, (result) => {

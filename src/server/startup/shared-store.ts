@@ -29,7 +29,7 @@ export async function openSharedStore(
   const location = await locateBucket(shared, config.upstream, process.env)
   await using opened = new AsyncDisposableStack()
   const store = new SharedStore({
-    bucket: openS3Bucket(location, { observer, maxSilenceMs: shared.outageTimeout }),
+    bucket: openS3Bucket(location, { observer, maxIdleMs: shared.outageTimeout }),
     keys: new FleetKeys(shared.key),
     timing: shared,
     state: state.records,

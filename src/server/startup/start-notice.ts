@@ -19,7 +19,7 @@ export interface StartedServer {
   readonly caBundleFile: string | undefined
   readonly caFile: string | undefined
   /** The mirror's own CA, if it has one. */
-  readonly authorityPem?: string | undefined
+  readonly caPem?: string | undefined
   /** URL of the admin API; undefined if it is off. */
   readonly adminUrl: string | undefined
 }
@@ -93,11 +93,11 @@ function execLines({ auth }: Config, { url, caFile }: StartedServer): string[] {
   ]
 }
 
-function trustLines({ caFile, authorityPem }: StartedServer): string[] {
-  if (authorityPem === undefined) return []
+function trustLines({ caFile, caPem }: StartedServer): string[] {
+  if (caPem === undefined) return []
   return [
     `Other machines must trust the CA in ${caFile}. Give your users its SHA-256 fingerprint:`,
-    new X509Certificate(authorityPem).fingerprint256,
+    new X509Certificate(caPem).fingerprint256,
   ]
 }
 

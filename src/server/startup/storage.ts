@@ -95,12 +95,12 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
   const holds: BlobHolds = new BlobHolds({
     blobs: checked,
     isReferenced: (digest) =>
-      !inventory.isComplete || inventory.needs(assertSha256(digest)) || derived.includes(digest),
+      !inventory.isComplete || inventory.isReferenced(assertSha256(digest)) || derived.includes(digest),
     async onDeleted(digest) {
       for (const computed of [derived, hashes, calls]) await computed.forget(assertSha256(digest))
     },
     onReleased() {
-      space.ledger.poke()
+      space.ledger.reevaluate()
       hashes.resume()
     },
     log,
@@ -117,11 +117,11 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
   })
   await derived.load()
   const blobs = new HoldingBlobStore(checked, holds)
-  const cachedProviders = new CachedProviders(records, inventory, log)
-  const cachedModules = new CachedModules({ records, inventory, holds, log })
+  const providerStore = new CachedProviders(records, inventory, log)
+  const moduleStore = new CachedModules({ records, inventory, holds, log })
   const itemRecords = Object.values({
-    provider: new PackageItems(cachedProviders),
-    module: new ModuleItems(cachedModules),
+    provider: new PackageItems(providerStore),
+    module: new ModuleItems(moduleStore),
   } satisfies Record<ItemKind, ItemRecords>)
   const hashes = new PackageHashes({
     records,
@@ -135,15 +135,15 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanSweep({ ...common, blobs })
   const evictor = new Evictor({ ...common, usage, pins, removal, orphans, shutdown })
-  space.ledger.evictBy((options) => evictor.evict(options), derived)
+  space.ledger.setEvictor((options) => evictor.evict(options), derived)
   return {
     blobs,
     derived,
     holds,
     usage,
     inventory,
-    cachedProviders,
-    cachedModules,
+    providerStore,
+    moduleStore,
     itemRecords,
     hashes,
     calls,
@@ -178,11 +178,11 @@ function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts
     onChange: () => {
       const { size, diskBytes } = space.blobs.stored.sum
       metrics.storage.cacheBytes.set(size)
-      metrics.storage.showDisk({ used: space.blobs.stored.isMeasured ? diskBytes : undefined })
+      metrics.storage.setDiskUsage({ used: space.blobs.stored.isMeasured ? diskBytes : undefined })
     },
-    onRefused: () => metrics.storage.spaceRefused(),
+    onRefused: () => metrics.storage.rejectedForSpace(),
   })
-  metrics.onRead(() => metrics.storage.showDisk({ reserved: space.ledger.reserved, limit: maxSize, minFree }))
+  metrics.onRead(() => metrics.storage.setDiskUsage({ reserved: space.ledger.reserved, limit: maxSize, minFree }))
   return space
 }
 

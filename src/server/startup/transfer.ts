@@ -43,7 +43,7 @@ export function createTransfer(
   const listAvailable = async (leaving: AbortSignal): Promise<string[]> => {
     const signal = AbortSignal.any([leaving, AbortSignal.timeout(INVENTORY_MS)])
     await inventory.whenComplete(signal)
-    const shared = await fleet?.stock.contents(signal)
+    const shared = await fleet?.inventory.contents(signal)
     const published = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
     return [...inventory.all(), ...(shared?.items ?? []), ...published.items].map(({ name }) => name)
   }
@@ -54,8 +54,8 @@ export function createTransfer(
     const review = new ImportReview({ ...parts, records: state.records, listAvailable }, signal)
     const { exports, directories } = createImports(mirror, review)
     const items = await (layout === 'export'
-      ? exports.take(mirror.view, archive, signal)
-      : directories.take(mirror.view, unpackTar(archive, damagedTar), signal))
+      ? exports.importArchive(mirror.view, archive, signal)
+      : directories.importFiles(mirror.view, unpackTar(archive, damagedTar), signal))
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
     return { items, ...(await review.finish(items)) }
@@ -64,15 +64,15 @@ export function createTransfer(
     isImporting: () => runningImports > 0,
     export: new Export({
       ...parts,
-      fleet: fleet?.stock,
+      fleet: fleet?.inventory,
       sharedPins: fleet?.pins,
       listPublished: inHouse.listPublished,
-      restoration,
+      restorer: restoration,
       findReleaseDate: (id) => access.findReleaseDate(id),
       pack: packDirectory,
     }),
     import: {
-      async take(archive, leaving, { layout, signature, onVerified }) {
+      async importArchive(archive, leaving, { layout, signature, onVerified }) {
         const signal = AbortSignal.any([leaving, shutdown])
         const verify = await prepareVerification(config, { layout, signature }, new Date(mirror.now()))
         if (verify === undefined) return await runImport(archive, layout, signal)
@@ -106,7 +106,7 @@ function createImports(mirror: Mirror, review: ImportReview) {
         return await git.operations.import(address, bundle)
       },
     },
-    noteReleaseDate: (...date) => access.noteReleaseDate(...date),
+    recordReleaseDate: (...date) => access.recordReleaseDate(...date),
     lacksReleaseDate: (id) => access.lacksReleaseDate(id),
     unpack: unpackDirectory,
   })

@@ -69,12 +69,12 @@ export async function createUseCases(infrastructure: Foundation, onList: OnList)
 }
 
 function createProviders(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
-  const { config, dataDirectory, blobs, holds, cachedProviders, hashes, removal, usage } = infrastructure
+  const { config, dataDirectory, blobs, holds, providerStore, hashes, removal, usage } = infrastructure
   const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
-  const common = { cachedProviders, sources, upstreamFor: sources.providers, hashes, log }
+  const common = { providerStore, sources, upstreamFor: sources.providers, hashes, log }
   const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
   const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet.providerVersions })
-  const replacement = new ReleaseReplacement({ cachedProviders, records: dataDirectory.records, removal, log })
+  const replacement = new ReleaseReplacement({ providerStore, records: dataDirectory.records, removal, log })
   const releases = new Releases({
     ...fetching,
     lists: providerLists,
@@ -88,7 +88,7 @@ function createProviders(infrastructure: Foundation, lists: OriginListsParts, fl
     ...fetching,
     releases,
     fleet: fleet.archives,
-    findUnsafety,
+    findUnsafeEntry: findUnsafety,
     delivery: config.archives.delivery,
   })
   const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
@@ -102,8 +102,8 @@ function createProviders(infrastructure: Foundation, lists: OriginListsParts, fl
 }
 
 function createModules(infrastructure: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
-  const { blobs, holds, cachedModules, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
-  const common = { cachedModules, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
+  const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
+  const common = { moduleStore, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
   const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet.moduleVersions })
   const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification

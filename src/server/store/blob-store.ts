@@ -85,7 +85,7 @@ export interface BlobStore {
    */
   localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined>
   /** Moves a damaged blob to the quarantine. @throws MirrorError `STORAGE_FAILED` */
-  setAside(digest: string): Promise<void>
+  quarantine(digest: string): Promise<void>
   /**
    * Deletes a blob, if it exists. Only `BlobHoldTracker` calls it.
    * @throws MirrorError `STORAGE_FAILED`

@@ -109,9 +109,9 @@ export class CheckedBlobStore implements BlobStore {
     return { verdict: 'sound', size: found.size }
   }
 
-  async setAside(digest: string): Promise<void> {
+  async quarantine(digest: string): Promise<void> {
     this.#checks.delete(digest)
-    await this.#inner.setAside(digest)
+    await this.#inner.quarantine(digest)
   }
 
   async delete(digest: string): Promise<void> {
@@ -179,7 +179,7 @@ export class CheckedBlobStore implements BlobStore {
         this.#markChecked(after)
         return after
       }
-      await this.setAside(digest)
+      await this.quarantine(digest)
       this.#options.onDamaged(digest)
       return { actual, size: after.size }
     }

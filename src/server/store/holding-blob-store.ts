@@ -50,8 +50,8 @@ export class HoldingBlobStore implements BlobStore {
     return file && Object.assign(stack.move(), { path: file.path })
   }
 
-  setAside(digest: string): Promise<void> {
-    return this.#inner.setAside(digest)
+  quarantine(digest: string): Promise<void> {
+    return this.#inner.quarantine(digest)
   }
 
   async delete(digest: string): Promise<void> {

@@ -19,7 +19,7 @@ export interface ClientSetup {
   readonly baseUrl: URL
   readonly withToken: boolean
   /** The mirror's own CA, if it has one. */
-  readonly authorityPem: string | undefined
+  readonly caPem: string | undefined
 }
 
 /** The clients that the page has configurations for. */
@@ -61,7 +61,7 @@ export function clientSection(setup: ClientSetup, origins: readonly string[]): M
   return html`<section aria-labelledby="configure">
 <h2 id="configure">Start with providers</h2>
 <div class="content">
-<p>A network mirror needs no extra software. Put this into the client’s own configuration, not into your <code>.tf</code> files${setup.authorityPem && html`, and <a href="#trust">trust the mirror’s certificate</a>`}. Source addresses stay as they are.</p>
+<p>A network mirror needs no extra software. Put this into the client’s own configuration, not into your <code>.tf</code> files${setup.caPem && html`, and <a href="#trust">trust the mirror’s certificate</a>`}. Source addresses stay as they are.</p>
 <div class="choices">${choiceButtons(CLIENT_CHOICE)}${choiceButtons(FORM_CHOICE)}</div>
 ${FORMS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
 ${blocks}

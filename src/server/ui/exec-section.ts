@@ -19,34 +19,34 @@ ${servesInstaller ? installFromHere(setup) : useInstalledCommand(setup)}
 </section>`
 }
 
-function installFromHere({ baseUrl, withToken, withLogin, authorityPem }: ExecSetup): Markup {
+function installFromHere({ baseUrl, withToken, withLogin, caPem }: ExecSetup): Markup {
   const [script, archive] = ['install.sh', 'install/terramirror.tgz'].map((path) => quote(baseUrl.href + path))
-  const install = `curl -fsS ${authorityPem ? '--cacert ca.pem ' : ''}${script} | sh\n`
+  const install = `curl -fsS ${caPem ? '--cacert ca.pem ' : ''}${script} | sh\n`
   const token = withToken ? `export TERRAMIRROR_TOKEN='${TOKEN_PLACEHOLDER}'\n` : ''
-  const npm = `npm install --global --allow-remote=root ${authorityPem ? '--cafile ca.pem ' : ''}${archive}\n`
+  const npm = `npm install --global --allow-remote=root ${caPem ? '--cafile ca.pem ' : ''}${archive}\n`
   const step = [
     '# YOUR_ORG/terramirror is your copy of the Terramirror repository.',
     '- uses: YOUR_ORG/terramirror@COMMIT',
     '  with:',
     `    url: ${baseUrl.href}`,
-    ...(authorityPem ? [`    ca-fingerprint: ${fingerprintOf(authorityPem)}`] : []),
+    ...(caPem ? [`    ca-fingerprint: ${fingerprintOf(caPem)}`] : []),
   ]
-  return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> command sends providers, modules and git sources here, and handles sign-in. It needs no configuration file.${authorityPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
+  return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> command sends providers, modules and git sources here, and handles sign-in. It needs no configuration file.${caPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
 ${clientBlocks('on Linux or macOS', install + (withLogin ? 'terramirror login\n' : token))}
 ${codeBlock({ caption: 'Install on Windows', code: npm })}
 ${codeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
 <p class="note">macOS and Windows need Node.js 24. These lines run code from this mirror; <a href="${baseUrl.href}docs/install.md">Install</a> shows how to pin a checksum.</p>`
 }
 
-function useInstalledCommand({ baseUrl, withToken, withLogin, authorityPem }: ExecSetup): Markup {
+function useInstalledCommand({ baseUrl, withToken, withLogin, caPem }: ExecSetup): Markup {
   const variables = Object.entries({
     URL: baseUrl.href,
-    CA_FINGERPRINT: authorityPem && fingerprintOf(authorityPem),
+    CA_FINGERPRINT: caPem && fingerprintOf(caPem),
     TOKEN: withToken && !withLogin && TOKEN_PLACEHOLDER,
   })
     .flatMap(([name, value]) => (value ? `export TERRAMIRROR_${name}='${value.replaceAll("'", '%27')}'\n` : []))
     .join('')
-  return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> sends providers, modules and git sources through this mirror, and handles sign-in. You do not need to write a file or install a CA.${authorityPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
+  return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> sends providers, modules and git sources through this mirror, and handles sign-in. You do not need to write a file or install a CA.${caPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
 ${clientBlocks('with exec', variables + (withLogin ? 'terramirror login\n' : ''))}`
 }
 

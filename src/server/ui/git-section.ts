@@ -6,16 +6,16 @@ import type { ClientSetup } from './client-section.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
 /** How to make git fetch module sources from the mirror. Empty if the visitor may use no repository. */
-export function gitSection({ baseUrl, withToken, authorityPem }: ClientSetup, hosts: GitHosts): Markup {
+export function gitSection({ baseUrl, withToken, caPem }: ClientSetup, hosts: GitHosts): Markup {
   if (Object.keys(hosts).length === 0) return html``
-  const hasOwnAuthority = authorityPem !== undefined
+  const hasPrivateCa = caPem !== undefined
   const token = withToken ? TOKEN_PLACEHOLDER : undefined
   const code = formatGitClientConfiguration({
     target: 'gitconfig',
     client: 'terraform',
     baseUrl: baseUrl.href,
     hosts,
-    hasOwnAuthority,
+    hasPrivateCa,
     token,
   })
   return html`<section aria-labelledby="git">
@@ -23,7 +23,7 @@ export function gitSection({ baseUrl, withToken, authorityPem }: ClientSetup, ho
 <div class="content">
 <p>Modules with a <code>git::</code> source are fetched by git. If you cannot use <code>exec</code>, add this to git’s configuration, and they come from this mirror too.</p>
 ${codeBlock({ caption: '~/.gitconfig', code })}
-${hasOwnAuthority && html`<p class="note">Replace <code>${CA_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
+${hasPrivateCa && html`<p class="note">Replace <code>${CA_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
 </div>
 </section>`
 }

@@ -17,7 +17,7 @@ import { codeBlock, type Markup } from './code-block.ts'
 export interface JobSubject {
   readonly baseUrl: string
   readonly origins: readonly string[]
-  readonly hasOwnAuthority: boolean
+  readonly hasPrivateCa: boolean
   readonly identities: readonly { readonly audience: string }[]
 }
 
@@ -51,7 +51,7 @@ ${CLIENTS.map(
 
 /** Jobs with credentials, for each CI system. JWTs are offered only if the mirror has identities. */
 export function authenticatedJobSection(options: JobSubject): Markup {
-  const { identities, baseUrl, hasOwnAuthority } = options
+  const { identities, baseUrl, hasPrivateCa } = options
   const takesJwts = identities.length > 0
   // Audiences that differ may name other teams.
   const audience = findAudience(identities, baseUrl) ?? AUDIENCE_PLACEHOLDER
@@ -60,7 +60,7 @@ export function authenticatedJobSection(options: JobSubject): Markup {
 ${takesJwts ? html`<p class="about" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>` : ''}
 ${jobBlocks(options, { kind: 'token' })}
 ${takesJwts ? jobBlocks(options, { kind: 'jwt', audience }) : ''}
-${hasOwnAuthority ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PLACEHOLDER}</code> with its path.</p>` : ''}`)
+${hasPrivateCa ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PLACEHOLDER}</code> with its path.</p>` : ''}`)
 }
 
 function section(content: Markup): Markup {
@@ -92,12 +92,12 @@ function jobBlocks(options: JobSubject, credentials: JobCredentials): Markup[] {
   )
 }
 
-function jobScript(client: Client, { baseUrl, hasOwnAuthority }: JobSubject): string {
+function jobScript(client: Client, { baseUrl, hasPrivateCa }: JobSubject): string {
   const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
   const trust = [
     '# ca.pem is the certificate from “Trust its certificate” above.',
     'cat /etc/ssl/certs/ca-certificates.crt ca.pem > ca-bundle.pem',
     'export SSL_CERT_FILE="$PWD/ca-bundle.pem"',
   ]
-  return `${[...formatShellSetup(configuration), ...(hasOwnAuthority ? trust : []), `${client} init`].join('\n')}\n`
+  return `${[...formatShellSetup(configuration), ...(hasPrivateCa ? trust : []), `${client} init`].join('\n')}\n`
 }

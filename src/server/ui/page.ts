@@ -23,7 +23,7 @@ export interface PageSubject extends Supply {
   /** Undefined if the visitor may not see it. */
   readonly usage: () => CacheUsage | undefined
   /** The CA certificate that clients must trust, if the mirror created it. */
-  readonly authorityPem: () => string | undefined
+  readonly caPem: () => string | undefined
   /** The JWTs that the mirror accepts. */
   readonly identities?: JobSubject['identities'] | undefined
   readonly hasRepositories?: boolean
@@ -67,14 +67,14 @@ ${sections(mirror, visit)}`,
 
 function sections(mirror: PageSubject, { baseUrl, auth }: PageVisit): Markup {
   const { identities = [] } = mirror
-  const authorityPem = mirror.authorityPem()
-  const trust = authorityPem === undefined ? externalCaSection(baseUrl) : trustSection(baseUrl, authorityPem)
+  const caPem = mirror.caPem()
+  const trust = caPem === undefined ? externalCaSection(baseUrl) : trustSection(baseUrl, caPem)
   const withToken = auth?.caller !== undefined
   const origins = mirror.origins.map(({ host }) => host)
   if (origins.length === 0)
     return html`${nothingServedSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
-  const jobs = { baseUrl: baseUrl.href, origins, identities, hasOwnAuthority: authorityPem !== undefined }
-  const setup = { baseUrl, withToken, authorityPem }
+  const jobs = { baseUrl: baseUrl.href, origins, identities, hasPrivateCa: caPem !== undefined }
+  const setup = { baseUrl, withToken, caPem }
   return html`${clientSection(setup, origins)}
 ${execSection({ ...setup, withLogin: auth?.user !== undefined }, mirror.servesInstaller)}
 ${programsSection(baseUrl, mirror.programs ?? [])}

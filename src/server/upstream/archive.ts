@@ -18,7 +18,7 @@ export interface ArchiveJob {
   readonly login: BasicLogin | undefined
   readonly headersTimeoutMs: number
   readonly body: StatusOptions
-  readonly retry: Omit<RetryOptions, 'url' | 'patienceMs'>
+  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
 }
 
 const maxRedirects = 10
@@ -60,7 +60,7 @@ class ResumableDownload implements ArchiveStream {
   constructor(rules: OriginRules, job: ArchiveJob) {
     this.#rules = rules
     this.#job = job
-    this.#retries = new Retries({ ...job.retry, url: job.url, patienceMs: maxWaitMs })
+    this.#retries = new Retries({ ...job.retry, url: job.url, maxWaitMs })
   }
 
   get size(): number | undefined {
@@ -83,7 +83,7 @@ class ResumableDownload implements ArchiveStream {
         await this.#retries.pause(error)
       }
       const { retry, url } = this.#job
-      const reopening = new Retries({ ...retry, url, patienceMs: maxWaitMs, persistMs: reconnectWindowMs })
+      const reopening = new Retries({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
       // Restart even if nothing was received, because the new response may declare another length.

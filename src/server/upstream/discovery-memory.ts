@@ -47,7 +47,7 @@ export class DiscoveryMemory {
   }
 
   /** Replaces the document. Never fails. */
-  async keep(cached: RememberedDiscovery): Promise<void> {
+  async save(cached: RememberedDiscovery): Promise<void> {
     this.#cached = cached
     try {
       await this.#store.set(this.#key, cached)

@@ -79,7 +79,7 @@ export class Discovery {
     try {
       const { value } = await this.#revalidator.get(hostname, cached, times, {
         fetch: (abandoned) => this.#refresh(hops, abandoned),
-        leaving: cancelled.signal,
+        cancelSignal: cancelled.signal,
         deadline: signal,
         timeoutError: () => (isMirrorError(signal.reason) ? signal.reason : this.#timeoutError()),
       })
@@ -140,7 +140,7 @@ export class Discovery {
 
   async #fetch(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {
     const { hostname, client, now } = this.#options
-    const response = await client.fetchDocument({
+    const response = await client.fetchMetadata({
       url: this.#wellKnown,
       signal: AbortSignal.any([AbortSignal.timeout(REFRESH_TIMEOUT_MS), abandoned]),
       hops,
@@ -158,7 +158,7 @@ export class Discovery {
     findService(document, 'providers.v1')
     if (this.#cache.findService('modules.v1') !== undefined) findService(document, 'modules.v1')
     const fetched = { fetchedAt: now(), document }
-    await this.#cache.keep(fetched)
+    await this.#cache.save(fetched)
     return fetched
   }
 

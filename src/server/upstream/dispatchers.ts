@@ -23,7 +23,7 @@ export interface DispatcherOptions {
 
 /** Metadata requests have their own connections, so that they never wait for long downloads. */
 export interface Dispatchers {
-  readonly documents: Dispatcher
+  readonly metadata: Dispatcher
   readonly archives: Dispatcher
 }
 
@@ -34,7 +34,7 @@ export interface Dispatchers {
 export function createDispatchers(options: DispatcherOptions): Dispatchers {
   const create = () =>
     new Agent({ allowH2: false, factory: (origin) => createHostDispatcher(new URL(origin), options) })
-  return { documents: create(), archives: create() }
+  return { metadata: create(), archives: create() }
 }
 
 function createHostDispatcher(url: URL, options: DispatcherOptions): Dispatcher {

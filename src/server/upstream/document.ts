@@ -25,7 +25,7 @@ export interface DocumentJob {
   readonly memory: DisposableStack | undefined
   readonly headersTimeoutMs: number
   readonly body: StatusOptions
-  readonly retry: Omit<RetryOptions, 'url' | 'patienceMs'>
+  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
 }
 
 // Clients wait 8 s for metadata. After a longer pause they would be gone.
@@ -50,9 +50,9 @@ const parsing = new Budget({ name: 'version lists being parsed (6 MB together)',
 /** Implements `OriginClient.fetchMetadata`. */
 export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
   if (job.form !== undefined) {
-    return await new Retries({ ...job.retry, retries: 0, url: job.url, patienceMs: 0 }).run(() => fetchOnce(rules, job))
+    return await new Retries({ ...job.retry, retries: 0, url: job.url, maxWaitMs: 0 }).run(() => fetchOnce(rules, job))
   }
-  const retries = new Retries({ ...job.retry, url: job.url, patienceMs: maxWaitMs })
+  const retries = new Retries({ ...job.retry, url: job.url, maxWaitMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
   return await retries.run(() => hedge(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
 }

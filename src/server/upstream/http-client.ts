@@ -68,7 +68,7 @@ export interface OriginClient {
    *   `UPSTREAM_RATE_LIMITED`, `UPSTREAM_TOO_LARGE`, `UPSTREAM_REFUSED`, `UPSTREAM_INVALID` (broken encoding, bad
    *   redirect), `OVERLOADED`
    */
-  fetchDocument(request: DocumentRequest): Promise<DocumentResponse>
+  fetchMetadata(request: DocumentRequest): Promise<DocumentResponse>
 
   /**
    * Opens an archive, and resolves when the headers of a 200 have arrived. A download that is interrupted, stalled or

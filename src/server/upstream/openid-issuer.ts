@@ -64,7 +64,7 @@ export async function postToIssuer(
   client: OriginClient,
 ): Promise<Response> {
   const limits = { hops: [], maxBytes: MAX_BYTES, maxRedirects: 0, trusted: true }
-  const { status, mediaType, body } = await client.fetchDocument({ ...request, ...limits })
+  const { status, mediaType, body } = await client.fetchMetadata({ ...request, ...limits })
   return new Response(body.length === 0 ? null : new Uint8Array(body), {
     status,
     headers: { 'content-type': mediaType },
@@ -75,7 +75,7 @@ function createJsonFetcher(client: OriginClient, signal: AbortSignal) {
   return async <T>(url: string, schema: z.ZodType<T>, what: string): Promise<T> => {
     const accept = 'application/json, application/jwk-set+json'
     // A Kubernetes API server puts its IP address in the URL of its keys, and requires the token there too.
-    const response = await client.fetchDocument({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
+    const response = await client.fetchMetadata({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
     const fields = { host: response.url.host, upstreamUrl: redactUrl(response.url) }
     if (response.status !== 200) {
       const message = `${fields.upstreamUrl} returned ${response.status}; check "issuer", "keysUrl" and "tokenFile" of the identity`

@@ -98,11 +98,11 @@ class GuardedOriginClient implements OriginClient {
     }
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
     const { accept = 'application/json', maxBytes, maxRedirects = defaultMaxRedirects, trusted = false } = request
     const url = this.#parseUrl(request.url)
     using _pending = await this.#pending.acquire()
-    const { documents: dispatcher } = await this.#connect()
+    const { metadata: dispatcher } = await this.#connect()
     return await fetchDocument(this.#rules, {
       url,
       dispatcher,
@@ -138,7 +138,7 @@ class GuardedOriginClient implements OriginClient {
     const stopping = new MirrorError('SHUTTING_DOWN', `The connections to ${this.#options.hostname} were closed`, {})
     this.#closing.abort(stopping)
     const dispatchers = await this.#dispatchers
-    await Promise.all([dispatchers?.documents.destroy(stopping), dispatchers?.archives.destroy(stopping)])
+    await Promise.all([dispatchers?.metadata.destroy(stopping), dispatchers?.archives.destroy(stopping)])
   }
 
   /** At the first request: loading undici takes 20 ms and 7 MB, and a mirror with everything cached never needs it. */
@@ -184,7 +184,7 @@ class GuardedOriginClient implements OriginClient {
 
 function createRules(options: OriginClientOptions): OriginRules {
   return {
-    urlRules: createUrlRules({
+    assertUrlAllowed: createUrlRules({
       ...options,
       hasAddress: options.address !== undefined,
       allowedHosts: options.allowedHosts,

@@ -5,7 +5,7 @@ import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 /** Receives the result of each request to one origin. Methods never throw. */
 export interface OriginWatch {
   /** The origin responded, possibly that something does not exist. */
-  answered(): void
+  responded(): void
   /** The request failed. Errors that are not the origin's fault are ignored. */
   failed(error: unknown): void
 }
@@ -30,8 +30,8 @@ export interface OriginStatesParts {
   /** As configured. */
   readonly origins: Readonly<Record<string, { readonly verification: Pick<OriginState, 'signatures'> }>>
   /** The configured origin of a host; undefined if it has none. */
-  readonly keyOf: (hostname: string) => string | undefined
-  readonly keyStateOf?: (hostname: string) => KeyState | undefined
+  readonly findOriginKey: (hostname: string) => string | undefined
+  readonly getSigningKeyStatus?: (hostname: string) => KeyState | undefined
   /** Milliseconds since 1970. */
   readonly now: () => number
 }
@@ -58,7 +58,7 @@ export class OriginStates {
   }
 
   /** The recorder for requests to a host. Hosts that belong to no configured origin are not recorded. */
-  watch(hostname: string): OriginWatch {
+  getRecorder(hostname: string): OriginWatch {
     return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
   }
 
@@ -74,14 +74,14 @@ export class OriginStates {
       host,
       ...(this.#records.get(host) ?? new OriginRecord(this.#parts.now)).read(),
       signatures: verification.signatures,
-      key: this.#parts.keyStateOf?.(host),
+      key: this.#parts.getSigningKeyStatus?.(host),
       packages: counts.get(`provider ${host}`) ?? 0,
       modules: counts.get(`module ${host}`) ?? 0,
     }))
   }
 
   #find(hostname: string): OriginRecord | undefined {
-    const key = this.#parts.keyOf(hostname)
+    const key = this.#parts.findOriginKey(hostname)
     return key === undefined ? undefined : this.#records.get(key)
   }
 
@@ -91,7 +91,7 @@ export class OriginStates {
     const byKey = new Map<string, number>()
     for (const [id, count] of byHost) {
       const [kind, hostname = ''] = id.split(' ')
-      const key = this.#parts.keyOf(hostname)
+      const key = this.#parts.findOriginKey(hostname)
       if (key !== undefined) add(byKey, `${kind} ${key}`, count)
     }
     return byKey
@@ -110,7 +110,7 @@ class OriginRecord implements OriginWatch {
     this.#now = now
   }
 
-  answered(): void {
+  responded(): void {
     this.#health = 'well'
     this.#lastResponseAt = this.#now()
     this.#postponedUntil = 0
@@ -119,7 +119,7 @@ class OriginRecord implements OriginWatch {
   failed(error: unknown): void {
     if (!isMirrorError(error) || error.is('SHUTTING_DOWN')) return
     if (!isFailureOfOrigin(error.code)) {
-      this.answered()
+      this.responded()
       return
     }
     const at = this.#now()

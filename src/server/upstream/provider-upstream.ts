@@ -25,14 +25,14 @@ export interface ReleaseQuery {
   /** Requested a few at a time. If empty, the upstream tries the usual ones. */
   readonly platforms: readonly Platform[]
   /** Also request, in a second round, the platforms that SHA256SUMS names beyond `platforms`. */
-  readonly extend: boolean
+  readonly includeUnlistedPlatforms: boolean
   /** Files of this release that the caller already has. They are used instead of those that the metadata links to. */
   readonly stored?: { readonly sums: Uint8Array | undefined; readonly signature: Uint8Array | undefined } | undefined
   /**
    * Once this fires, one platform with its checksums is enough. Platforms without a response are then reported as
    * `failed` (`UPSTREAM_TIMEOUT`).
    */
-  readonly patience: AbortSignal
+  readonly softDeadline: AbortSignal
 }
 
 /**

@@ -27,7 +27,7 @@ export class RateLimits {
   }
 
   /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
-  assertOpen(url: URL): void {
+  assertNotPaused(url: URL): void {
     const pause = this.#pauses.get(authorityOf(url))
     if (pause !== undefined && this.#isActive(pause))
       throw rateLimitedFailure(url, pause.status, pause.untilMs - this.#now())

@@ -13,7 +13,7 @@ const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
 
 /** The rules that all requests of one origin share. */
 export interface OriginRules {
-  readonly urlRules: UrlRules
+  readonly assertUrlAllowed: UrlRules
   readonly credentials: Credentials
   readonly rateLimits: RateLimits
   readonly observer: UpstreamObserver
@@ -101,8 +101,8 @@ async function sendOnce(
   authorization: string | undefined,
 ): Promise<OriginResponse> {
   const { url, dispatcher, form, signal, headersTimeoutMs } = request
-  rules.urlRules(url)
-  rules.rateLimits.assertOpen(url)
+  rules.assertUrlAllowed(url)
+  rules.rateLimits.assertNotPaused(url)
   const started = performance.now()
   rules.observer.sending(url.host, 1)
   try {
@@ -121,13 +121,13 @@ async function sendOnce(
       // `readDecodedBody` has its own timeout, which does not count the time of a slow reader.
       bodyTimeout: 0,
     })
-    rules.observer.answered(url.host, statusCode, performance.now() - started)
+    rules.observer.responded(url.host, statusCode, performance.now() - started)
     // A body may fail while no one reads it. The next read reports the error.
     body.on('error', () => undefined)
     body.once('close', () => rules.observer.sending(url.host, -1))
     return { url, status: statusCode, headers, body }
   } catch (error) {
-    rules.observer.answered(url.host, 'error', performance.now() - started)
+    rules.observer.responded(url.host, 'error', performance.now() - started)
     rules.observer.sending(url.host, -1)
     throw failureOf(error, { url, signal })
   }

@@ -186,7 +186,7 @@ export interface RepositoryCopies {
    * Repacks a copy with many packs, because each fetch adds one and many are slow. Drops a copy with a damaged pack, so
    * that the next update clones it again. Clients are served meanwhile.
    */
-  tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void>
+  runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void>
 
   /**
    * Serves a request from the copy. The response ends with an error if git fails. Returns undefined if the client
@@ -194,5 +194,8 @@ export interface RepositoryCopies {
    * clones it again.
    * @throws MirrorError `REQUEST_INVALID`, `GIT_UNAVAILABLE`
    */
-  answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined>
+  serveUploadPack(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): Promise<AsyncIterable<Uint8Array> | undefined>
 }

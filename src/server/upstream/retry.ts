@@ -14,7 +14,7 @@ export interface RetryOptions {
   /** Retries continue for this long after the first failure, even beyond `retries`. Default: 0. */
   readonly persistMs?: number
   /** The maximum total of the pauses that the upstream requests, without progress. */
-  readonly patienceMs: number
+  readonly maxWaitMs: number
   readonly observer: UpstreamObserver
   readonly log: Log
   readonly random: () => number
@@ -48,7 +48,7 @@ export class Retries {
 
   /** Waits before the next attempt. @throws MirrorError if no further attempt is allowed */
   async pause(failed: AttemptFailed): Promise<void> {
-    const { url, signal, retries, persistMs = 0, patienceMs, observer, log, random } = this.#options
+    const { url, signal, retries, persistMs = 0, maxWaitMs, observer, log, random } = this.#options
     const { failure, reason, retryAfterMs = 0 } = failed
     this.#failingSince ??= performance.now()
     if (reason !== 'rate-limit') this.#failures += 1
@@ -56,7 +56,7 @@ export class Retries {
     this.#attempts += 1
     const isPersistent = performance.now() - this.#failingSince < persistMs
     if (this.#failures > retries && !isPersistent) throw failure
-    if (this.#attempts > maxAttempts || this.#pausedMs > patienceMs) throw failure
+    if (this.#attempts > maxAttempts || this.#pausedMs > maxWaitMs) throw failure
     const host = getFailedHost(failure, url)
     const waitMs = Math.ceil(retryAfterMs + backoffMs(Math.max(1, this.#failures), random))
     observer.retried(host, reason)

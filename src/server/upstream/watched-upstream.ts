@@ -38,7 +38,7 @@ export function watchModules(upstream: ModuleUpstream, health: OriginWatch): Mod
 async function recordOutcome<T>(health: OriginWatch, work: Promise<T>): Promise<T> {
   try {
     const result = await work
-    health.answered()
+    health.responded()
     return result
   } catch (error) {
     health.failed(error)
@@ -49,7 +49,7 @@ async function recordOutcome<T>(health: OriginWatch, work: Promise<T>): Promise<
 /** Release metadata includes the failures of single platforms. */
 function reportRelease(health: OriginWatch, { platforms }: ReleaseClaim): void {
   const failure = platforms.find((platform) => platform.kind === 'failed')
-  if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) health.answered()
+  if (failure === undefined || platforms.some(({ kind }) => kind === 'published')) health.responded()
   else health.failed(failure.error)
 }
 

@@ -115,7 +115,7 @@ export async function readRootModule(
 /** Reads a module and the local modules that it calls. */
 export async function readModule(directory: Directory, scan: Reading, caller: Caller = NO_CALLER): Promise<void> {
   const { tree, path } = directory
-  const configuration = await tree.once(`module ${scan.client} ${path}`, async () => {
+  const configuration = await tree.memoize(`module ${scan.client} ${path}`, async () => {
     // Other scans share the result, so canceling this scan must not abort it.
     const shared = { ...scan, signal: undefined }
     return (await mergeFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
@@ -266,7 +266,7 @@ async function mergeFiles({ tree, path }: Directory, names: readonly string[], s
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
     const file = joinPath(path, name)
     const parse = () =>
-      tree.once(`declarations ${file}`, () => tree.keep(readDeclarations(tree.parse(file, MODULE_SCHEMA))))
+      tree.memoize(`declarations ${file}`, () => tree.retain(readDeclarations(tree.parse(file, MODULE_SCHEMA))))
     if (isOverrideFile(name)) merge.override(file, parse)
     else merge.add(file, parse)
     await pause(scan)

@@ -52,7 +52,7 @@ export class SourceRules {
   }
 
   /** Returns one provider of `hostname` for each case that the patterns of these methods distinguish. */
-  samples(hostname: string, methods: readonly InstallationMethod[]): ProviderPattern[] {
+  sampleProviders(hostname: string, methods: readonly InstallationMethod[]): ProviderPattern[] {
     const patterns = methods.flatMap(({ include, exclude }) => this.#parse([...include, ...exclude]))
     const names = patterns.flatMap(({ namespace, type }) => [`${namespace}/${type}`, `${namespace}/*`])
     return [...new Set([...names, '*/*'])].map((name) => {
@@ -62,7 +62,7 @@ export class SourceRules {
   }
 
   /** Whether the client looks for the provider in this source. `*` in `provider` is a name that no pattern mentions. */
-  asks({ include, exclude }: InstallationMethod, provider: ProviderPattern): boolean {
+  matches({ include, exclude }: InstallationMethod, provider: ProviderPattern): boolean {
     const isNamed = (texts: InstallationMethod['include']) => this.#parse(texts).some((each) => covers(each, provider))
     return !isNamed(exclude) && (include.length === 0 || isNamed(include))
   }

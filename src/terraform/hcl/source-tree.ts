@@ -61,13 +61,13 @@ export class SourceTree {
   }
 
   /** Computes something from the files once. A key must always stand for the same type. */
-  once<T>(key: string, compute: () => T): T {
+  memoize<T>(key: string, compute: () => T): T {
     if (!this.#parsed.has(key)) this.#parsed.set(key, compute())
     return this.#parsed.get(key) as T
   }
 
   /** Counts syntax that stays in memory with this tree, and returns it. @throws UnreadableFile if it does not fit */
-  keep<T extends object>(syntax: T): T {
+  retain<T extends object>(syntax: T): T {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
       throw new UnreadableFile('too many expressions to keep in memory with those of the other files')

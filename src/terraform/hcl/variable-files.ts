@@ -23,7 +23,7 @@ export class VariableFiles {
 
   /** `names` are those of all files in the directory. */
   static of(directory: Directory, names: readonly string[]): VariableFiles {
-    return directory.tree.once(`variables ${directory.path}`, () => new VariableFiles(directory, names))
+    return directory.tree.memoize(`variables ${directory.path}`, () => new VariableFiles(directory, names))
   }
 
   private constructor(directory: Directory, names: readonly string[]) {
@@ -82,7 +82,7 @@ export class VariableFiles {
   }
 
   #originalNames(): string[] {
-    return this.#directory.tree.once(`variable files ${this.#directory.path}`, () =>
+    return this.#directory.tree.memoize(`variable files ${this.#directory.path}`, () =>
       this.#paths.flatMap((path) => {
         const [head = ''] = this.#directory.tree.files.read(path)?.split('\n', 1) ?? []
         return head.startsWith(STANDS_FOR) ? head.slice(STANDS_FOR.length).split('/') : posix.basename(path)
@@ -119,7 +119,7 @@ export class VariableFiles {
   #parse(): ReadonlyMap<string, HclItem> | NotConstant {
     try {
       const { tree } = this.#directory
-      this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.keep(tree.parse(path, {}).attributes)]))
+      this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.retain(tree.parse(path, {}).attributes)]))
     } catch (error) {
       if (!(error instanceof FileFault)) throw error
       this.#items = new NotConstant('a .tfvars file of its root is invalid or cannot be read')

@@ -54,7 +54,7 @@ const MAX_NOTES = 20
  */
 export function layOutTree<Content>(
   entries: Iterable<SourceEntry<Content>>,
-  { limits, singleFolder }: { limits: ModuleLimits; singleFolder: boolean },
+  { limits, stripTopDirectory }: { limits: ModuleLimits; stripTopDirectory: boolean },
 ): TreeLayout<Content> {
   const root: Directory<Content> = new Map()
   let count = 0
@@ -63,7 +63,7 @@ export function layOutTree<Content>(
     insert(root, entry)
   }
   const flattener = new TreeFlattener(root, limits)
-  flattener.add(singleFolder ? onlyDirectory(root) : root, [])
+  flattener.add(stripTopDirectory ? onlyDirectory(root) : root, [])
   if (flattener.files.size === 0) throw invalidModule('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
   const sorted = [...flattener.files].sort(([a], [b]) => (a < b ? -1 : 1))

@@ -13,7 +13,7 @@ export interface GitClientOptions {
   readonly baseUrl: string
   readonly hosts: GitHosts
   /** The mirror has a private CA, which git must be configured to trust. */
-  readonly hasOwnAuthority: boolean
+  readonly hasPrivateCa: boolean
   /** The token for the mirror. Only a `.gitconfig` contains it; jobs refer to their secret. */
   readonly token?: string | undefined
 }
@@ -91,9 +91,9 @@ function listVariables(options: GitSettings, secret: string): [string, string][]
   return [['GIT_CONFIG_COUNT', String(settings.length)], ...pairs]
 }
 
-function listSettings({ baseUrl, hosts, hasOwnAuthority, token }: GitSettings): GitSetting[] {
+function listSettings({ baseUrl, hosts, hasPrivateCa, token }: GitSettings): GitSetting[] {
   const settings = listGitRules(baseUrl, hosts)
-  if (hasOwnAuthority) settings.push([`http.${baseUrl}.sslCAInfo`, CA_PLACEHOLDER])
+  if (hasPrivateCa) settings.push([`http.${baseUrl}.sslCAInfo`, CA_PLACEHOLDER])
   // A header keeps the token out of URLs, and git sends it without waiting for a 401.
   if (token !== undefined) settings.push([`http.${baseUrl}.extraHeader`, `Authorization: Bearer ${token}`])
   return settings

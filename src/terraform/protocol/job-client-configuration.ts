@@ -18,7 +18,7 @@ export interface JobOptions extends Omit<ClientConfigurationOptions, 'token'> {
   /** The hosts that git also fetches through the mirror. */
   readonly gitHosts: GitHosts
   /** The mirror has a private certificate authority. */
-  readonly hasOwnAuthority: boolean
+  readonly hasPrivateCa: boolean
 }
 
 const TOOLS: Readonly<Record<Client, { readonly action: string; readonly image: string }>> = {
@@ -138,7 +138,7 @@ function mountJwt(audience: string): string[] {
 
 /** The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. */
 function formatScript(options: JobOptions, makeDirectory = 'mktemp -d'): string[] {
-  const { client, credentials, gitHosts: hosts, hasOwnAuthority } = options
+  const { client, credentials, gitHosts: hosts, hasPrivateCa } = options
   const token = credentials && TOKEN_MARK
   const git = Object.keys(hosts).length === 0 ? [] : listGitExports({ ...options, hosts, token })
   return [
@@ -148,7 +148,7 @@ function formatScript(options: JobOptions, makeDirectory = 'mktemp -d'): string[
     ...expandOnlyToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
     'END',
     'export TF_CLI_CONFIG_FILE',
-    ...(hasOwnAuthority ? [`export SSL_CERT_FILE=${CA_PLACEHOLDER}`] : []),
+    ...(hasPrivateCa ? [`export SSL_CERT_FILE=${CA_PLACEHOLDER}`] : []),
     ...git,
     `${client} init`,
   ]

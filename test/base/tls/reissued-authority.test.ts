@@ -36,7 +36,7 @@ async function serve(names: string[], options: Partial<TlsIdentityOptions> = {},
     address: { host, port: 0 },
     key: 'listen',
     identity,
-    handle: (_, response) => response.end(identity?.authorityPem?.()),
+    handle: (_, response) => response.end(identity?.caPem?.()),
     onHandshakeFailure: () => undefined,
   })
   const { port } = listener
@@ -48,7 +48,7 @@ async function serve(names: string[], options: Partial<TlsIdentityOptions> = {},
       socket.once('error', () => resolve(false)).once('secureConnect', () => resolve(!socket.end().destroyed))
     })
   const close = () => listener.close(0).then(() => identity?.[Symbol.asyncDispose]())
-  return { ca: identity?.authorityPem?.() ?? '', port, warnings, accepts, [Symbol.asyncDispose]: close }
+  return { ca: identity?.caPem?.() ?? '', port, warnings, accepts, [Symbol.asyncDispose]: close }
 }
 
 /** Starts and stops. Returns `ca.pem`. */

@@ -92,7 +92,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
   test('rejects other users, starts again after kill -9 in the middle of a command, and exits when idle', async () => {
     await using laptop = await configured()
     await laptop.exec(['true'])
-    const { pid = 0, url = '', adminUrl = '', ca } = (await laptop.builtIn()) ?? {}
+    const { pid = 0, url = '', adminUrl = '', ca } = (await laptop.readBuiltInMirrorState()) ?? {}
     for (const each of [`${url}v1/client`, `${adminUrl}admin/api/v1/stats`]) {
       const [response] = await once(get(each, { ca, agent: false }), 'response')
       expect(response.resume().statusCode).toBe(401)
@@ -103,7 +103,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     const cwd = await laptop.project(EVERYTHING)
     const env = { TERRAMIRROR_IDLE_TIMEOUT: '3s' }
     expect((await laptop.exec(['sh', '-c', `kill -KILL ${pid}; ${init.join(' ')}`], { cwd, env })).code).toBe(0)
-    await expect.poll(() => laptop.builtIn()).toBeUndefined()
+    await expect.poll(() => laptop.readBuiltInMirrorState()).toBeUndefined()
     await expect.poll(() => existsSync(join(laptop.cache, 'mirror/lock'))).toBe(false)
   })
 
@@ -260,7 +260,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     // The pipe of standard output closes only when no process has it.
     const command = ['bash', '-c', '"$@" 200>&1', 'bash', ...PROGRAM, 'exec', '--', 'true']
     expect((await finish(laptop.start(command, { env: { AWS_SECRET_ACCESS_KEY: 'secret' } }))).code).toBe(0)
-    const { pid } = (await laptop.builtIn()) ?? {}
+    const { pid } = (await laptop.readBuiltInMirrorState()) ?? {}
     expect(await readFile(`/proc/${pid}/environ`, 'utf8')).not.toContain('AWS_SECRET')
     await laptop.exec(['true'], { env: { _: '/usr/bin/make', CI: 'other' } })
     expect(await listProcesses(laptop)).toEqual([String(pid)])

@@ -17,7 +17,7 @@ const TOKEN = 'for-the-origin'
 const WIDGET = requireProviders({ widget: '1.0.0' })
 const callModule = (name: string) => moduleCalls({ m: { source: `${HOST}/acme/${name}/aws`, version: '1.0.0' } })
 const mayGoDirect = async (mirror: TestMirror, address: string) =>
-  (await mirror.ask(`/v1/client/direct?address=${address}&version=1.0.0`)).json().allowed
+  (await mirror.request(`/v1/client/direct?address=${address}&version=1.0.0`)).json().allowed
 
 describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin", () => {
   let world: World
@@ -89,7 +89,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
     test('exec does not fall back to the origin unless the mirror allows it', async () => {
       await using strict = await world.stage.start({ origins: { [HOST]: { token: TOKEN, allowedHosts: [] } } })
       await using other = await world.addUser(client)
-      await other.use(strict)
+      await other.useMirror(strict)
       const env = { [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
       expect(
         await other.exec(init, { cwd: await other.project({ 'main.tf': callModule('local') }), env }),

@@ -40,7 +40,7 @@ export class World implements AsyncDisposable {
   /** The caller disposes of the laptop. */
   async addUser(client?: Client): Promise<Laptop> {
     const laptop = await Laptop.create(client)
-    await laptop.use(this.mirror)
+    await laptop.useMirror(this.mirror)
     await reachOrigin(laptop, this.stage.origin, this.#proxy)
     return laptop
   }
@@ -62,9 +62,9 @@ export class World implements AsyncDisposable {
     await cp(backup, options.cwd, { recursive: true, verbatimSymlinks: true })
     await rm(backup, { recursive: true })
 
-    const connections = this.#proxy.asked.length
+    const connections = this.#proxy.requests.length
     const run = await finish(laptop.start([...wrapper, ...program, 'exec', '--', ...command], options))
-    const directConnections = this.#proxy.asked.length - connections
+    const directConnections = this.#proxy.requests.length - connections
     // After a failure, explanations come before the summary.
     const own = run.code === 0 ? /^terramirror: .*\n$/m : /(?:^terramirror: .*\n)+$/m
     const observed = await observe({ ...run, stderr: run.stderr.replace(own, '') })

@@ -16,7 +16,7 @@ let api: AdminStandIn
 
 beforeAll(async () => {
   api = await AdminStandIn.start()
-  api.answer('GET origins', OriginList, { items: [], next: null })
+  api.respondWith('GET origins', OriginList, { items: [], next: null })
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
@@ -115,7 +115,7 @@ describe("the admin API's certificate", () => {
   test('the certificate in the configured certFile is trusted whatever its names', async () => {
     await using tempDir = await makeTempFolder()
     await using other = await AdminStandIn.start({ names: ['mirror.example'], keepIn: tempDir.path })
-    other.answer('GET origins', OriginList, { items: [], next: null })
+    other.respondWith('GET origins', OriginList, { items: [], next: null })
     const { port } = new URL(other.url)
     const tls = `{certFile: ${tempDir.path}/cert.pem, keyFile: ${tempDir.path}/key.pem}`
     const set = ['--set', `listen.tls=${tls}`, '--set', `admin.listen.port=${port}`]
@@ -145,7 +145,7 @@ describe("the admin API's certificate", () => {
 describe('the connection to the admin API', () => {
   test('uses HTTPS_PROXY and a DER CA file, and falls back to a direct connection if the proxy denies it', async () => {
     await using other = await AdminStandIn.start({ names: ['mirror.invalid'] })
-    other.answer('GET origins', OriginList, { items: [], next: null })
+    other.respondWith('GET origins', OriginList, { items: [], next: null })
     await using proxy = await startProxy(Number(new URL(other.url).port))
     await writeFile(`${other.caFile}.der`, new X509Certificate(await readFile(other.caFile)).raw)
     const env = {
@@ -163,7 +163,7 @@ describe('the connection to the admin API', () => {
     await using tempDir = await makeTempFolder()
     const socket = join(tempDir.path, 'admin.sock')
     await using other = await AdminStandIn.start({ socket })
-    other.answer('GET origins', OriginList, { items: [], next: null })
+    other.respondWith('GET origins', OriginList, { items: [], next: null })
     expect(await run(['--server', `unix:${socket}`, '--token', TOKEN])).toEqual(DONE)
     const set = ['--set', `admin.listen={socket: ${socket}}`, '--set', `admin.token=${TOKEN}`]
     expect(await run(set)).toEqual(DONE)

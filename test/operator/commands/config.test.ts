@@ -96,7 +96,7 @@ describe('terramirror config', () => {
 
   test('a command with --server and a token ignores an invalid configuration file in its directory', async () => {
     using api = new MockedAdminApi()
-    api.answer('GET origins', OriginList, { items: [], next: null })
+    api.respondWith('GET origins', OriginList, { items: [], next: null })
     const files = { 'config.yaml': 'listen: [', 'config.yml': 'listen: [' }
     expect((await runIn(files, 'origins', ...api.options)).code).toBe(0)
     expect((await runIn(files, 'origins', '--config', 'config.yml', ...api.options)).code).toBe(1)

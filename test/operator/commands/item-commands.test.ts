@@ -59,7 +59,7 @@ describe('terramirror list', () => {
   })
 
   test('sends its filters as query parameters', async () => {
-    api.answer('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [], next: null })
     const { code, stdout, stderr } = await run(
       'list',
       'aws',
@@ -71,15 +71,21 @@ describe('terramirror list', () => {
       '7',
     )
     expect([code, stdout, stderr]).toEqual([0, '', 'terramirror: no such package is cached\n'])
-    expect(api.seen[0]?.query).toEqual({ published: 'true', q: 'aws', origin: 'a.example', namespace: 'n', limit: '7' })
+    expect(api.requests[0]?.query).toEqual({
+      published: 'true',
+      q: 'aws',
+      origin: 'a.example',
+      namespace: 'n',
+      limit: '7',
+    })
     expect(json(await run('list', '--json'))).toEqual({ items: [], next: null })
   })
 
   test('--modules lists modules', async () => {
-    api.answer('GET modules', ModulePage, { items: [cachedModule()], next: null })
+    api.respondWith('GET modules', ModulePage, { items: [cachedModule()], next: null })
     const { stdout } = await run('list', '--modules', '--name', 'vpc', '--type', 'aws')
     expect(stdout).toMatch(/^MODULE .*\nregistry\.terraform\.io\/terraform-aws-modules\/vpc\/aws +5\.1\.0 +54\.3 kB/)
-    expect(api.seen[0]?.query).toMatchObject({ name: 'vpc', type: 'aws' })
+    expect(api.requests[0]?.query).toMatchObject({ name: 'vpc', type: 'aws' })
   })
 
   test.each([
@@ -92,7 +98,7 @@ describe('terramirror list', () => {
   })
 
   test('fails instead of looping if the mirror repeats a cursor', async () => {
-    api.answer('GET packages', PackagePage, { items: [], next: 'again' })
+    api.respondWith('GET packages', PackagePage, { items: [], next: 'again' })
     const { code, stderr } = await run('list', '--all')
     expect([code, stderr]).toEqual([1, expect.stringContaining('returned the same page again')])
   })
@@ -100,7 +106,7 @@ describe('terramirror list', () => {
 
 describe('terramirror show', () => {
   test("prints a package's hashes, signer, origin, usage and pins", async () => {
-    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     const { code, stdout } = await run('show', 'hashicorp/aws', '5.100.0', 'linux_amd64')
     expect(code).toBe(0)
     for (const pattern of [
@@ -115,23 +121,23 @@ describe('terramirror show', () => {
     }
     const query = { published: 'true', namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
     expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([cachedPackage()])
-    expect(api.seen.map((request) => request.query)).toEqual([
+    expect(api.requests.map((request) => request.query)).toEqual([
       { ...query, platform: 'linux_amd64' },
       { ...query, details: 'true' },
     ])
   })
 
   test("prints a module's dependencies, including those that are not mirrored", async () => {
-    api.answer('GET modules', ModulePage, { items: [cachedModule()], next: null })
+    api.respondWith('GET modules', ModulePage, { items: [cachedModule()], next: null })
     const { stdout } = await run('show', 'registry.terraform.io/terraform-aws-modules/vpc/aws@5.1.0')
     expect(stdout).toMatch(/^calls +registry\.terraform\.io\/acme\/flow\/aws ~> 1\.0$/m)
     expect(stdout).toMatch(/^calls, not mirrored +git::https:\/\/example\.com\/x\.git$/m)
     expect(stdout).toMatch(/^providers +registry\.terraform\.io\/hashicorp\/aws >= 5\.0$/m)
-    expect(api.seen[0]?.query).toMatchObject({ origin: 'registry.terraform.io', name: 'vpc', type: 'aws' })
+    expect(api.requests[0]?.query).toMatchObject({ origin: 'registry.terraform.io', name: 'vpc', type: 'aws' })
   })
 
   test('"show" fails if the item is not cached', async () => {
-    api.answer('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [], next: null })
     const { code, stderr } = await run('show', 'hashicorp/aws')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for hashicorp/aws')])
   })
@@ -147,20 +153,20 @@ describe('terramirror purge', () => {
   test('requires --yes without a terminal, and removes nothing', async () => {
     const { code, stderr } = await run('purge', 'hashicorp/aws', '5.100.0')
     expect([code, stderr]).toEqual([2, expect.stringContaining('add --yes')])
-    expect(api.seen).toEqual([])
+    expect(api.requests).toEqual([])
   })
 
   test("looks up the item's origin and removes the item with --yes", async () => {
-    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
-    api.answer('DELETE packages/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64', PurgeResult, removed)
+    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('DELETE packages/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64', PurgeResult, removed)
     const { code, stdout } = await run('purge', 'hashicorp/aws', '5.100.0', 'linux_amd64', '--yes')
     expect([code, stdout]).toEqual([0, `removed  ${removed.removed[0]}\n1 removed, 123 MB freed\n`])
-    expect(api.seen.at(-1)?.query).toEqual({ forget: 'false' })
+    expect(api.requests.at(-1)?.query).toEqual({ forget: 'false' })
   })
 
   test('"purge" fails if the item is not cached', async () => {
-    api.answer('GET packages', PackagePage, { items: [], next: null })
-    api.answer('DELETE packages/a.example/acme/typo', PurgeResult, { removed: [], pinned: [], bytes: 0 })
+    api.respondWith('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('DELETE packages/a.example/acme/typo', PurgeResult, { removed: [], pinned: [], bytes: 0 })
     for (const name of ['acme/typo', 'a.example/acme/typo']) {
       const { code, stderr } = await run('purge', name, '--yes')
       expect([code, stderr]).toEqual([1, expect.stringContaining(`nothing is cached for ${name}`)])
@@ -169,7 +175,7 @@ describe('terramirror purge', () => {
 
   test('requires a host name if the item is cached from two origins', async () => {
     const items = [cachedPackage(), cachedPackage({ origin: 'registry.opentofu.org' })]
-    api.answer('GET packages', PackagePage, { items, next: null })
+    api.respondWith('GET packages', PackagePage, { items, next: null })
     const { code, stderr } = await run('purge', 'hashicorp/aws', '--yes')
     expect(code).toBe(2)
     expect(stderr).toContain('name one: registry.terraform.io/hashicorp/aws or registry.opentofu.org/hashicorp/aws')
@@ -177,10 +183,10 @@ describe('terramirror purge', () => {
 
   test('keeps pinned items, and exits with 1', async () => {
     const result = { removed: [], pinned: ['localhost:8443/acme/vpc/aws 1.0.0'], bytes: 0 }
-    api.answer('DELETE modules/localhost:8443/acme/vpc/aws', PurgeResult, result)
+    api.respondWith('DELETE modules/localhost:8443/acme/vpc/aws', PurgeResult, result)
     const { code, stdout } = await run('purge', 'localhost:8443/acme/vpc/aws', '--yes', '--forget')
     expect([code, stdout]).toEqual([1, expect.stringContaining('1 kept, because it is pinned')])
-    expect(api.seen.at(-1)?.query).toEqual({ forget: 'true' })
+    expect(api.requests.at(-1)?.query).toEqual({ forget: 'true' })
     expect(json(await run('purge', 'localhost:8443/acme/vpc/aws', '--yes', '--json'))).toEqual(result)
   })
 })
@@ -195,35 +201,35 @@ describe('terramirror refresh', () => {
   }
 
   test('shows both digests of a republished version, and fails without --accept', async () => {
-    api.answer('POST refresh', RefreshResult, changed, 409)
+    api.respondWith('POST refresh', RefreshResult, changed, 409)
     const { code, stdout } = await run('refresh', 'acme/widget', '1.0.0')
     expect(code).toBe(1)
     expect(stdout).toContain(`cached:  ${'aa'.repeat(32)}`)
     expect(stdout).toContain(`offered: ${'bb'.repeat(32)}`)
     expect(stdout).toContain('--accept')
-    expect(api.seen.at(-1)?.body).toEqual({ address: 'acme/widget', version: '1.0.0', accept: false })
+    expect(api.requests.at(-1)?.body).toEqual({ address: 'acme/widget', version: '1.0.0', accept: false })
     expect(json(await run('refresh', 'acme/widget', '1.0.0', '--json'))).toEqual(changed)
   })
 
   test('replaces a republished version with --accept', async () => {
-    api.answer('POST refresh', RefreshResult, { ...changed, outcome: 'replaced' })
+    api.respondWith('POST refresh', RefreshResult, { ...changed, outcome: 'replaced' })
     const { code, stdout } = await run('refresh', 'acme/widget@1.0.0', '--accept')
     expect([code, stdout]).toEqual([0, expect.stringContaining(`was:     ${'aa'.repeat(32)}`)])
-    expect(api.seen.at(-1)?.body).toMatchObject({ accept: true })
+    expect(api.requests.at(-1)?.body).toMatchObject({ accept: true })
   })
 
   test('accepts a git repository and a tag as arguments', async () => {
     const address = 'git::https://github.com/acme/net'
     const result = { address, version: 'v1.0.0', outcome: 'replaced' as const, added: ['commit abc'], changes: [] }
-    api.answer('POST refresh', RefreshResult, result)
+    api.respondWith('POST refresh', RefreshResult, result)
     const { code, stdout } = await run('refresh', address, 'v1.0.0', '--accept')
     expect([code, stdout]).toEqual([0, expect.stringContaining('new: commit abc')])
-    expect(api.seen.at(-1)?.body).toEqual({ address, version: 'v1.0.0', accept: true })
+    expect(api.requests.at(-1)?.body).toEqual({ address, version: 'v1.0.0', accept: true })
   })
 
   test('prints the new versions when a version list is refreshed', async () => {
     const result = { ...changed, version: null, outcome: 'grown' as const, added: ['1.1.0'], changes: [] }
-    api.answer('POST refresh', RefreshResult, result)
+    api.respondWith('POST refresh', RefreshResult, result)
     expect((await run('refresh', 'acme/widget')).stdout).toBe(
       'registry.terraform.io/acme/widget: 1 new versions\n  new: 1.1.0\n',
     )
@@ -253,11 +259,11 @@ describe('terramirror pin', () => {
   }
 
   test('"pin set" sends items, jobs and lock files', async () => {
-    api.answer('PUT pins/prod', PinSet, prod)
+    api.respondWith('PUT pins/prod', PinSet, prod)
     const args = ['hashicorp/aws 5.100.0', 'acme.example/a/b', '--job', 'j1', '--lock-file', '/dev/null']
     const { code, stdout } = await run('pin', 'set', 'prod', ...args)
     expect([code, stdout]).toEqual([0, 'pinned as prod: 1 name, 3 cached, 5 MB\n'])
-    expect(api.seen.at(-1)?.body).toEqual({
+    expect(api.requests.at(-1)?.body).toEqual({
       items: ['hashicorp/aws 5.100.0', 'acme.example/a/b'],
       jobs: ['j1'],
       lockFiles: [''],
@@ -267,12 +273,12 @@ describe('terramirror pin', () => {
   test('"pin set" without items, or with an invalid address, is a usage error', async () => {
     expect((await run('pin', 'set', 'prod')).code).toBe(2)
     expect((await run('pin', 'set', 'prod', 'aws')).code).toBe(2)
-    expect(api.seen).toEqual([])
+    expect(api.requests).toEqual([])
   })
 
   test('lists, shows and deletes pin sets, and lists by default', async () => {
-    api.answer('GET pins', PinPage, { items: [prod], next: null })
-    api.answer('GET pins/prod', PinSet, prod)
+    api.respondWith('GET pins', PinPage, { items: [prod], next: null })
+    api.respondWith('GET pins/prod', PinSet, prod)
     api.route('GET pins/other', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'no such set') }))
     api.route('DELETE pins/prod', () => ({ body: {} }))
     for (const args of [['pin'], ['pin', 'list']]) {
@@ -287,7 +293,7 @@ describe('terramirror pin', () => {
 
 describe('terramirror explain', () => {
   test('prints each finding with its status marker, result and details', async () => {
-    api.answer('GET explain', Explanation, {
+    api.respondWith('GET explain', Explanation, {
       address: 'registry.terraform.io/hashicorp/aws',
       version: '5.100.0',
       summary: 'It is served for linux_amd64.',
@@ -322,13 +328,13 @@ describe('terramirror explain', () => {
       '!   archive  missing: The origin has none. (PLATFORM_NOT_FOUND)',
       '',
     ])
-    expect(api.seen.at(-1)?.query).toEqual({ address: 'hashicorp/aws', version: '5.100.0' })
+    expect(api.requests.at(-1)?.query).toEqual({ address: 'hashicorp/aws', version: '5.100.0' })
   })
 
   test('merges findings that are identical for several platforms', async () => {
     const { authentication } = cachedPackage()
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
-    api.answer('GET explain', Explanation, {
+    api.respondWith('GET explain', Explanation, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
       findings: platforms.flatMap((name) => [
         {
@@ -355,7 +361,7 @@ describe('terramirror explain', () => {
 
   test('prints one line per platform if an older mirror omits the "part" field', async () => {
     const abouts = ['archive linux_amd64', 'archive linux_arm64']
-    api.answer('GET explain', Explanation, {
+    api.respondWith('GET explain', Explanation, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
       findings: abouts.map((about) => ({ about, verdict: 'missing' as const, text: 'Not cached.' })),
     })
@@ -365,7 +371,7 @@ describe('terramirror explain', () => {
 })
 
 test('terramirror stats prints the traffic saved, the disk usage and the most used items', async () => {
-  api.answer('GET stats', Statistics, statistics)
+  api.respondWith('GET stats', Statistics, statistics)
   const { code, stdout } = await run('stats')
   expect(code).toBe(0)
   for (const pattern of [
@@ -386,7 +392,7 @@ test('terramirror stats prints the traffic saved, the disk usage and the most us
 test("terramirror origins prints each origin's health, last error and next attempt", async () => {
   const rest = { signatures: 'required' as const, packages: 3, modules: 0 }
   const retryAt = new Date(Date.now() + 200_000).toISOString()
-  api.answer('GET origins', OriginList, {
+  api.respondWith('GET origins', OriginList, {
     items: [
       { host: 'registry.terraform.io', health: 'well', lastAnswerAt: TIME, lastError: null, retryAt: null, ...rest },
       {

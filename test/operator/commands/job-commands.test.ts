@@ -21,7 +21,7 @@ const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
 /** Stubs a job that finishes in the state `end`, with an event for each failed item. */
 function stubJob(end: Job, failedItems: ReturnType<typeof badItem>[] = []): void {
   const route = end.kind === 'warm' ? 'POST warm' : 'POST verify'
-  api.answer(route, WarmStarted, job({ kind: end.kind, state: 'queued' }), 202)
+  api.respondWith(route, WarmStarted, job({ kind: end.kind, state: 'queued' }), 202)
   api.route('GET jobs/job-1/events', async function* () {
     const events: JobEvent[] = [
       { event: 'job', data: job({ kind: end.kind }) },
@@ -30,7 +30,7 @@ function stubJob(end: Job, failedItems: ReturnType<typeof badItem>[] = []): void
     ]
     yield* events
   })
-  api.answer('GET jobs/job-1', JobWithItems, { ...end, items: failedItems, next: null })
+  api.respondWith('GET jobs/job-1', JobWithItems, { ...end, items: failedItems, next: null })
 }
 
 describe('terramirror warm', () => {
@@ -42,7 +42,7 @@ describe('terramirror warm', () => {
       'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)'
     expect(stderr).toBe(`terramirror: ${reason}\n`)
     expect(stdout).toBe(`warm done in 3 min 20 s: 1 fetched, 1 already cached, 1 refused; 2 MB\n  ${reason}\n`)
-    expect(api.seen[0]?.body).toEqual({
+    expect(api.requests[0]?.body).toEqual({
       providers: [{ source: 'hashicorp/aws', version: '~> 5.0' }],
       modules: [],
       lockFiles: [],
@@ -51,7 +51,7 @@ describe('terramirror warm', () => {
       followModules: true,
       dryRun: false,
     })
-    expect(api.seen.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
+    expect(api.requests.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
   })
 
   test.each([
@@ -104,7 +104,7 @@ describe('terramirror warm', () => {
       bytes: 120_000_000,
       unknownSizes: 1,
     }
-    api.answer('POST warm', WarmPlan, plan)
+    api.respondWith('POST warm', WarmPlan, plan)
     const { code, stdout } = await run('warm', 'hashicorp/aws', '--dry-run')
     expect(code).toBe(0)
     expect(stdout.split('\n')).toEqual([
@@ -116,12 +116,12 @@ describe('terramirror warm', () => {
       '',
     ])
     expect(json(await run('warm', 'hashicorp/aws', '--dry-run', '--json'))).toEqual(plan)
-    api.answer('POST warm', WarmPlan, { items: plan.items.slice(2), bytes: 0, unknownSizes: 1 })
+    api.respondWith('POST warm', WarmPlan, { items: plan.items.slice(2), bytes: 0, unknownSizes: 1 })
     expect((await run('warm', 'hashicorp/aws', '--dry-run')).stdout).toMatch(
       /^to fetch: 1 \(1 of unknown size\), already cached: 0$/m,
     )
     const refused = { item: 'x', outcome: 'notPublished' as const, reason: 'no such version' }
-    api.answer('POST warm', WarmPlan, { ...plan, items: [refused] })
+    api.respondWith('POST warm', WarmPlan, { ...plan, items: [refused] })
     expect((await run('warm', 'hashicorp/aws', '--dry-run')).code).toBe(1)
   })
 
@@ -130,18 +130,18 @@ describe('terramirror warm', () => {
     const { code, stdout, stderr } = await run('warm', 'hashicorp/aws', '--detach')
     expect([code, stdout]).toEqual([0, 'job-1\n'])
     expect(stderr).toContain('terramirror jobs watch job-1')
-    expect(api.seen).toHaveLength(1)
+    expect(api.requests).toHaveLength(1)
   })
 
   test("pins the job's items with --pin, unless the job was canceled", async () => {
     stubJob(finishedJob({ done: 1 }))
-    api.answer('PUT pins/prod', PinSet, { name: 'prod', updatedAt: TIME, items: ['x'], held: 1, bytes: 5_000_000 })
+    api.respondWith('PUT pins/prod', PinSet, { name: 'prod', updatedAt: TIME, items: ['x'], held: 1, bytes: 5_000_000 })
     const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
     expect([code, stderr]).toEqual([0, 'terramirror: pinned as prod: 1 cached, 5 MB\n'])
-    expect(api.seen.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
+    expect(api.requests.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
     stubJob(finishedJob({ done: 1 }, { state: 'cancelled' }))
     await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
-    expect(api.seen.at(-1)?.method).toBe('GET')
+    expect(api.requests.at(-1)?.method).toBe('GET')
   })
 
   test('exits with 2 if the admin API rejects the arguments', async () => {
@@ -158,7 +158,7 @@ describe('terramirror warm', () => {
     ['--no-such-option'],
   ])('"warm" with %s %s is a usage error, and sends no request', async (...args) => {
     expect((await run('warm', 'hashicorp/aws', ...args.filter(Boolean))).code).toBe(2)
-    expect(api.seen).toEqual([])
+    expect(api.requests).toEqual([])
   })
 })
 
@@ -167,27 +167,31 @@ describe('terramirror verify', () => {
     stubJob(finishedJob({ done: 2 }, { kind: 'verify' }))
     const { code, stdout } = await run('verify', 'registry.terraform.io/hashicorp/', '--no-repair', '--rate', '20MB')
     expect([code, stdout]).toEqual([0, 'verify done in 3 min 20 s: 2 intact; 2 MB\n'])
-    expect(api.seen[0]?.body).toEqual({ prefix: 'registry.terraform.io/hashicorp/', repair: false, rate: 20_000_000 })
+    expect(api.requests[0]?.body).toEqual({
+      prefix: 'registry.terraform.io/hashicorp/',
+      repair: false,
+      rate: 20_000_000,
+    })
     await run('verify', '--detach')
-    expect(api.seen.at(-1)?.body).toEqual({ prefix: '', repair: true })
+    expect(api.requests.at(-1)?.body).toEqual({ prefix: '', repair: true })
   })
 
   test('accepts an item name without a host, and looks up its origin', async () => {
     stubJob(finishedJob({ done: 1 }, { kind: 'verify' }))
-    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     const name = 'registry.terraform.io/hashicorp/aws 5.100.0'
     for (const args of [['hashicorp/aws', '5.100.0'], ['hashicorp/aws@5.100.0']]) {
       expect((await run('verify', ...args)).code).toBe(0)
-      expect(api.seen.find(({ method }) => method === 'POST')?.body).toMatchObject({ prefix: name })
+      expect(api.requests.find(({ method }) => method === 'POST')?.body).toMatchObject({ prefix: name })
     }
     await run('verify', 'hashicorp/aws')
-    expect(api.seen.findLast(({ method }) => method === 'POST')?.body).toMatchObject({
+    expect(api.requests.findLast(({ method }) => method === 'POST')?.body).toMatchObject({
       prefix: 'registry.terraform.io/hashicorp/aws ',
     })
   })
 
   test('"verify" fails if the item is not cached', async () => {
-    api.answer('GET packages', PackagePage, { items: [], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [], next: null })
     const { code, stderr } = await run('verify', 'acme/typo')
     expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for acme/typo')])
   })
@@ -199,7 +203,7 @@ describe('terramirror verify', () => {
 
 describe('terramirror jobs', () => {
   test('lists jobs', async () => {
-    api.answer('GET jobs', JobPage, { items: [finishedJob({ done: 2, failed: 1 })], next: null })
+    api.respondWith('GET jobs', JobPage, { items: [finishedJob({ done: 2, failed: 1 })], next: null })
     for (const args of [['jobs'], ['jobs', 'list']]) {
       expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1\n$/)
     }
@@ -217,7 +221,7 @@ describe('terramirror jobs', () => {
     const { stdout } = await run('jobs', 'show', 'job-1', '--outcome', 'failed')
     expect(stdout).toMatch(/^job +job-1, warm, done$/m)
     expect(stdout).toMatch(/^refused +0 B +registry\.terraform\.io\/acme\/widget 1\.0\.0 linux_amd64 +no listed key/m)
-    expect(api.seen.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
+    expect(api.requests.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
     expect((await run('jobs', 'show', 'job-1', '--all')).stdout).toContain('second')
     expect(json(await run('jobs', 'show', 'job-1', '--json'))).toMatchObject({ id: 'job-1', next: 'c1' })
   })
@@ -236,7 +240,7 @@ describe('terramirror jobs', () => {
   })
 
   test('"jobs cancel" cancels a job', async () => {
-    api.answer('DELETE jobs/job-1', Job, finishedJob({ done: 1 }, { state: 'cancelled' }))
+    api.respondWith('DELETE jobs/job-1', Job, finishedJob({ done: 1 }, { state: 'cancelled' }))
     expect((await run('jobs', 'cancel', 'job-1')).stdout).toMatch(/^job +job-1, warm, cancelled$/m)
   })
 

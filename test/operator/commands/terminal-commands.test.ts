@@ -19,7 +19,7 @@ afterEach(() => api[Symbol.asyncDispose]())
 
 /** Stubs a job that advances by a megabyte every 100 ms, until it finishes or is canceled. */
 function stubLongJob({ steps = 1000 }: { steps?: number } = {}): void {
-  api.answer('POST warm', WarmStarted, job(), 202)
+  api.respondWith('POST warm', WarmStarted, job(), 202)
   api.route('GET jobs/job-1/events', async function* () {
     for (let step = 1; step <= steps; step++) {
       const progress = { done: step, total: steps, bytes: 1_000_000 * step, totalBytes: 1_000_000 * steps }
@@ -32,14 +32,14 @@ function stubLongJob({ steps = 1000 }: { steps?: number } = {}): void {
     }
     yield { event: 'job' as const, data: finishedJob({ done: steps - 1, refused: 1 }) }
   })
-  api.answer('GET jobs/job-1', JobWithItems, { ...finishedJob({ refused: 1 }), items: [badItem()], next: null })
+  api.respondWith('GET jobs/job-1', JobWithItems, { ...finishedJob({ refused: 1 }), items: [badItem()], next: null })
   api.route('DELETE jobs/job-1', () => {
     cancelled.resolve()
     return { body: Job.parse(job()) }
   })
 }
 
-const methods = () => api.seen.map(({ method, path }) => `${method} ${path}`)
+const methods = () => api.requests.map(({ method, path }) => `${method} ${path}`)
 
 describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
   test('a job shows progress bars with rate and time left, and prints failures above them', async () => {
@@ -70,7 +70,7 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
   test('a second Ctrl-C stops waiting for a job that is slow to cancel', async () => {
     stubLongJob()
     // The cancellation is accepted, but the job keeps running.
-    api.answer('DELETE jobs/job-1', Job, job())
+    api.respondWith('DELETE jobs/job-1', Job, job())
     await using run = runOnTerminal(['warm', 'hashicorp/aws', ...api.options])
     await run.waitFor(/items \[/)
     run.type('\u0003')
@@ -93,7 +93,7 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
   })
 
   test('table headers and errors are styled, unless NO_COLOR is set', async () => {
-    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
     for (const [env, bold, red] of [
       [{}, '\u001b[1m', '\u001b[31m'],
       [{ NO_COLOR: '1' }, '', ''],
@@ -118,8 +118,8 @@ describe.skipIf(!terminalAvailable())('commands on a terminal', () => {
     ['\u0004', 1, false],
     ['\u0003', 1, false],
   ])('typing %j at the purge confirmation prompt exits with %d', async (keys, code, isRemoved) => {
-    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
-    api.answer(route, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
+    api.respondWith('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    api.respondWith(route, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
     await using run = runOnTerminal([...purge, ...api.options])
     await run.waitFor(
       /Remove 1 item of registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64, 123 MB\? \[y\/N\] /,

@@ -45,7 +45,7 @@ function startSocketMirror(): Promise<SpawnedMirror> {
   return spawnMirror({ origin, config: { admin, origins: { [HOST]: { allowPrivateAddresses: true } } } })
 }
 
-const configArgs = (of = mirror) => ['--config', join(of.folder, 'config.yaml')]
+const configArgs = (of = mirror) => ['--config', join(of.directory, 'config.yaml')]
 const run = (...args: string[]) => runCommand([...args, ...configArgs()])
 const json = async (...args: string[]) => JSON.parse((await run(...args, '--json')).stdout)
 
@@ -62,14 +62,14 @@ describe('item names', () => {
     expect((await run('warm', WIDGET, '2.0.0', 'linux_arm64')).code).toBe(0)
     const verified = await run('verify', 'acme/widget', '2.0.0')
     expect(verified).toMatchObject({ code: 0, stdout: expect.stringContaining(': 1 intact; ') })
-    const file = join(mirror.folder, 'named.tar')
+    const file = join(mirror.directory, 'named.tar')
     expect(await json('export', file, 'acme/widget@2.0.0')).toMatchObject({ items: 1 })
     expect((await run('purge', 'acme/widget 2.0.0 linux_arm64', '--yes')).code).toBe(0)
   })
 
   test('verify, purge and export fail with a message if the named item is not cached', async () => {
     for (const name of ['acme/typo', `${HOST}/acme/typo`]) {
-      for (const args of [['verify'], ['purge', '--yes'], ['export', join(mirror.folder, 'none.tar')]]) {
+      for (const args of [['verify'], ['purge', '--yes'], ['export', join(mirror.directory, 'none.tar')]]) {
         const { code, stderr } = await runProcess(...args, name, ...configArgs())
         expect([code, stderr], args[0]).toEqual([1, expect.stringMatching(/nothing .*cached/)])
       }
@@ -113,7 +113,7 @@ describe('warm', () => {
     const fault = origin.fault({ kind: 'archive', version: '2.0.0' }, { hang: true })
     const args = ['warm', `${WIDGET}@2.0.0`, '--platform', 'linux_amd64', '--json']
     const running = runProcess(...args, ...configArgs(other))
-    await expect.poll(() => fault.struck).toBeGreaterThan(0)
+    await expect.poll(() => fault.hitCount).toBeGreaterThan(0)
     // The job can reach the origin before the command has learned its id.
     await expect.poll(() => other.logLines).toContainEqual(expect.objectContaining({ method: 'POST', status: 202 }))
     await other.kill()

@@ -166,7 +166,7 @@ describe.runIf(ready)('a configuration that was warmed', () => {
       )
     }
     await origin.stop()
-    await using mirror = await startMirror({ origin, folder: tempDir })
+    await using mirror = await startMirror({ origin, directory: tempDir })
     await using workspace = await createModuleWorkspace(mirror, {})
     await write(workspace.dir)
     await init(workspace, mirror)

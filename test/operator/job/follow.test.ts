@@ -116,7 +116,7 @@ describe('streamJobEvents', () => {
   ])('fails without a retry for %s', async (_name, status, code) => {
     api.route('GET jobs/job-1/events', () => ({ status, body: problem(code, 'no') }))
     await expect(follow()).rejects.toThrow(code)
-    expect(api.seen).toHaveLength(1)
+    expect(api.requests).toHaveLength(1)
   })
 
   test('fails if the job no longer exists after a reconnect', async () => {

@@ -31,13 +31,13 @@ test('a progress line shows items, bytes, rate and time left', () => {
 
 test('each failed or repaired item is printed immediately and only once, with its reason', () => {
   const { lines, display } = show(0)
-  display.item(badItem())
-  display.item(badItem())
-  display.item(badItem({ item: 'x', outcome: null }))
-  display.item(badItem({ item: 'x', outcome: 'held' }))
+  display.reportItem(badItem())
+  display.reportItem(badItem())
+  display.reportItem(badItem({ item: 'x', outcome: null }))
+  display.reportItem(badItem({ item: 'x', outcome: 'held' }))
   const { reason: _, ...succeeded } = badItem({ item: 'y', outcome: 'done' })
-  display.item(succeeded)
-  display.item({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
+  display.reportItem(succeeded)
+  display.reportItem({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
   expect(lines).toEqual([
     'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)',
     'z: fetched: it was damaged, and was fetched again',

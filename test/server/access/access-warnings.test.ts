@@ -75,10 +75,10 @@ test.runIf(hasPrograms('terraform')).each([
       strictAccess,
       policy: { providers: { include: `${HOST}/*/*` }, modules: { exclude: '*/*/*/*' } },
     })
-    expect((await mirror.ask('/v1/client')).json().origins).toEqual(origins)
+    expect((await mirror.request('/v1/client')).json().origins).toEqual(origins)
     const [client] = findClients()
     await using laptop = await Laptop.create(client)
-    await laptop.use(mirror)
+    await laptop.useMirror(mirror)
     const cwd = await laptop.project({
       'main.tf.json': JSON.stringify({ terraform: { required_providers: { a: { source: `${OPENTOFU}/acme/a` } } } }),
     })

@@ -31,7 +31,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
       issuer: provider.issuer,
       audience,
       address: provider.address,
-      caFile: join(mirror.folder, 'sso.pem'),
+      caFile: join(mirror.directory, 'sso.pem'),
     }
     const identities = teams.map((group) => ({
       ...connection,
@@ -56,7 +56,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     provider = resources.use(await startGlewlwyd())
     origin = resources.use(await startTeamsOrigin(['1.0.0']))
     mirror = resources.use(await startMirror({ origin, config: twoTeams() }))
-    await writeFile(join(mirror.folder, 'sso.pem'), provider.caPem)
+    await writeFile(join(mirror.directory, 'sso.pem'), provider.caPem)
     await mirror.reload(configOf())
     second = resources.use(await startMirror({ origin, config: configOf() }))
     const redirectUris = [`${mirror.url}callback`, `${mirror.adminUrl}console/callback`]
@@ -184,7 +184,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     const body = new URLSearchParams({ ...request, grant_type: 'authorization_code', client_secret: SECRET, code })
     const tokens = await (await fetch(`${provider.issuer}/token`, { method: 'POST', body, dispatcher })).json()
     const headers = { authorization: `Bearer ${Object(tokens).id_token}` }
-    expect((await mirror.ask('/', { headers })).json().error).toContain('it was issued for another audience')
+    expect((await mirror.request('/', { headers })).json().error).toContain('it was issued for another audience')
   })
 
   test.for([
@@ -261,9 +261,9 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     expect((await open(`${mirror.url}browse/modules?q=net`)).text).toContain(`sign-in?${next}"`)
     const { text } = await open(`${mirror.url}sign-in?${next}`)
     for (const link of [`sso?${next}"`, `sign-in?${next}&amp;token"`]) expect(text).toContain(link)
-    expect((await mirror.ask(`/sign-in?${next}&token`, as('red'))).headers.location).toBe('./browse/modules?q=net')
+    expect((await mirror.request(`/sign-in?${next}&token`, as('red'))).headers.location).toBe('./browse/modules?q=net')
     const { cookie } = await signIn('rita')
-    const setup = (await mirror.ask('/', as('blue', { headers: { cookie } }))).body.toString()
+    const setup = (await mirror.request('/', as('blue', { headers: { cookie } }))).body.toString()
     expect(setup).toMatch(/rita@acme\.example.*terramirror login\s+terramirror exec/s)
   })
 
@@ -271,10 +271,10 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     const challengeAt = async (path: string) => (await open(mirror.url + path)).headers.get('www-authenticate')
     expect(await challengeAt('docs/')).not.toContain('Basic')
     expect(await challengeAt('sign-in?token')).toContain('Basic')
-    expect((await mirror.ask('/docs/')).headers['www-authenticate']).toContain('Basic')
-    const { stdout } = await runCommand(['config', '--config', join(mirror.folder, 'config.yaml')])
+    expect((await mirror.request('/docs/')).headers['www-authenticate']).toContain('Basic')
+    const { stdout } = await runCommand(['config', '--config', join(mirror.directory, 'config.yaml')])
     expect([stdout.includes('clientSecret'), stdout.includes('planted')]).toEqual([true, false])
-    expect((await mirror.ask('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
+    expect((await mirror.request('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
   })
 
   test('sign-in falls back to client_secret_basic if the OIDC provider rejects client_secret_post', async () => {

@@ -26,6 +26,6 @@ test.each([
       policy: { git },
     }
     await using mirror = await startMirror({ origin: NO_ORIGIN, config })
-    expect((await mirror.ask('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
+    expect((await mirror.request('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
   },
 )

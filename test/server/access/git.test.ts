@@ -18,7 +18,7 @@ describe.runIf(gitHttpBackend())('git access policies for two teams', () => {
 
   beforeAll(async () => {
     origin = opened.use(await startOrigin())
-    const repository = opened.use(await GitRepository.make())
+    const repository = opened.use(await GitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     for (const team of ['red', 'blue']) origin.serveGit(`${team}/net`, repository)
     const policy = (team: string) => ({ git: { include: [`${HOST}/git/${team}/*`, `${HOST}/git/gone/*`] } })
@@ -33,9 +33,9 @@ describe.runIf(gitHttpBackend())('git access policies for two teams', () => {
   afterAll(() => opened.disposeAsync())
 
   async function clone(name: string, team: string, base = mirror.url.replace('//', `//me:${tokenOf(name)}@`)) {
-    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, mirror.folder)) }
+    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, mirror.directory)) }
     const url = `${base}git/${HOST}/git/${team}/net.git`
-    await promisify(execFile)('git', ['clone', url, randomUUID()], { cwd: mirror.folder, env })
+    await promisify(execFile)('git', ['clone', url, randomUUID()], { cwd: mirror.directory, env })
   }
 
   test.each([
@@ -53,7 +53,7 @@ describe.runIf(gitHttpBackend())('git access policies for two teams', () => {
       ] as const) {
         const responses = new Set<string>()
         for (const name of [`${owner}/net`, `${owner}/absent`, 'gone/net']) {
-          const { status, body } = await mirror.ask(`/git/${HOST}/git/${name}.git/${end}`, as(other, { method }))
+          const { status, body } = await mirror.request(`/git/${HOST}/git/${name}.git/${end}`, as(other, { method }))
           responses.add(`${status} ${body.toString().replace(name, '')}`)
         }
         expect([...responses]).toEqual([expect.stringMatching(/^404 /)])

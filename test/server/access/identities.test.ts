@@ -81,7 +81,10 @@ describe('JWT authentication of CI jobs', () => {
     const jwt = key.jwt({ exp: inSeconds(300) })
     const { archive } = await linksOf(mirror, `${HOST}/red`, bearer(jwt))
     clock.advance(361_000)
-    expect([await requestIndex(mirror, jwt), await resultOf(mirror.ask(archive))]).toEqual(['401 TOKEN_EXPIRED', '200'])
+    expect([await requestIndex(mirror, jwt), await resultOf(mirror.request(archive))]).toEqual([
+      '401 TOKEN_EXPIRED',
+      '200',
+    ])
   })
 
   test('uses the first identity that a JWT matches, or else anonymous access if that is allowed', async () => {
@@ -161,7 +164,7 @@ describe('OIDC issuer keys', () => {
   })
 
   test('issuer keys are fetched with the current content of tokenFile', async () => {
-    const tokenFile = join(mirror.folder, 'token')
+    const tokenFile = join(mirror.directory, 'token')
     await writeFile(tokenFile, 'first\n')
     await using own = await start({ identities: [identityEntry(origin, { tokenFile })] })
     await writeFile(tokenFile, 'second\n')
@@ -172,7 +175,7 @@ describe('OIDC issuer keys', () => {
   test('a sealed mirror reads issuer keys from a file, and never connects to the issuer', async () => {
     await using own = await start({}, { mode: 'sealed' })
     expect(await requestIndex(own, key.jwt())).toBe('503 ISSUER_UNAVAILABLE')
-    await writeFile(join(own.folder, 'jwks.json'), `\uFEFF${JSON.stringify(key.keySet)}\r\n`)
+    await writeFile(join(own.directory, 'jwks.json'), `\uFEFF${JSON.stringify(key.keySet)}\r\n`)
     await own.reload({ ...twoTeams({ identities: [identityEntry(origin, { keys: './jwks.json' })] }), mode: 'sealed' })
     expect(await requestIndex(own, key.jwt())).toBe('404 NOT_CACHED')
     expect(await requestIndex(own, new IssuerKey().jwt())).toBe('401 TOKEN_REFUSED')

@@ -68,13 +68,13 @@ describe('isolation between two teams', () => {
       }
       await mirror.reload({ ...config, defaultOrigin: HOST })
       for (const path of await listPaths(namespace, owner)) {
-        await mirror.ask(path, as(owner))
-        const { status, headers } = await mirror.ask(path, as(owner))
+        await mirror.request(path, as(owner))
+        const { status, headers } = await mirror.request(path, as(owner))
         expect(status, path).toBeLessThan(300)
         const variants: Ask[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
         for (const options of [...variants, { headers: { 'if-none-match': headers.etag ?? '*' } }]) {
-          const hidden = describeResponse(await mirror.ask(path, as(other, options)))
-          const absent = describeResponse(await mirror.ask(path.replace(from, to), as(other, options)))
+          const hidden = describeResponse(await mirror.request(path, as(other, options)))
+          const absent = describeResponse(await mirror.request(path.replace(from, to), as(other, options)))
           expect(hidden.replaceAll(from, to), path).toBe(absent)
         }
       }
@@ -84,7 +84,7 @@ describe('isolation between two teams', () => {
   test("a request for another team's item never reaches the origin, and the log has the reason", async () => {
     origin.reset()
     for (const path of Object.values(documentsOf(`${HOST}/red`))) {
-      await mirror.ask(path.replace(/widget|net/, 'cold'), as('blue'))
+      await mirror.request(path.replace(/widget|net/, 'cold'), as('blue'))
     }
     expect(origin.requests.filter(({ url }) => url.includes('cold'))).toEqual([])
     expect(mirror.logText).toContain('hidden by policies.blue.providers: no pattern includes it')
@@ -94,7 +94,7 @@ describe('isolation between two teams', () => {
     'the page at %s shows a team only its own origins, and no cache totals',
     async (path) => {
       const page = async (team: string) =>
-        `${(await mirror.ask(path, as(team, { headers: { accept: 'text/html' } }))).body}`
+        `${(await mirror.request(path, as(team, { headers: { accept: 'text/html' } }))).body}`
       expect(await page('red')).toContain(RED_HOST)
       expect(await page('blue')).not.toMatch(new RegExp(`${RED_HOST}|packages? cached`))
     },
@@ -110,7 +110,7 @@ describe('isolation between two teams', () => {
         as('blue'),
         {},
       ]) {
-        expect((await mirror.ask(path, options)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
+        expect((await mirror.request(path, options)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
       }
     }
   })
@@ -138,13 +138,13 @@ test.each([
 describe('a policy', () => {
   test('also removes hidden versions from the version details response', async () => {
     await mirror.reload({ policy: { preReleases: false } })
-    expect((await mirror.ask(`/v1/providers/${HOST}/red/widget/1.0.0`)).json().versions).toEqual(['1.0.0', '1.1.0'])
+    expect((await mirror.request(`/v1/providers/${HOST}/red/widget/1.0.0`)).json().versions).toEqual(['1.0.0', '1.1.0'])
   })
 
   test('cannot be bypassed by changing the letter case of a module address', async () => {
     origin.publishModule({ module: 'RED/net/aws', version: '1.0.0', location: '/files/net.zip' })
     await mirror.reload({ policy: { modules: { exclude: [`${HOST}/red/*/*`] } } })
-    expect((await mirror.ask(documentsOf(`${HOST}/RED`).moduleVersions)).status).toBe(404)
+    expect((await mirror.request(documentsOf(`${HOST}/RED`).moduleVersions)).status).toBe(404)
   })
 
   /** Each pattern and constraint with what it matches, written out. */
@@ -211,7 +211,7 @@ describe('a policy', () => {
             `/providers/${namespace}/widget/1.0.0/linux_amd64/a.zip`,
           ]
           for (const path of [...Object.values(documents), ...files]) {
-            const { status, body } = await mirror.ask(path.replace('1.0.0', version), as(team))
+            const { status, body } = await mirror.request(path.replace('1.0.0', version), as(team))
             expect(status < 300 && (files.includes(path) || body.includes(version)), path).toBe(expected)
           }
         }

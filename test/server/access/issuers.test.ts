@@ -36,7 +36,7 @@ function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[]
 }
 
 async function verify(identities: Identities, token: string) {
-  const decision = await identities.decide(token)
+  const decision = await identities.verify(token)
   if (decision?.result !== 'yes') throw decision?.error
   return decision
 }
@@ -148,7 +148,7 @@ describe('stored issuer keys', () => {
       const stored = new Map()
       await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, [red, blue])
       await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, [red, blue])
-      const restarted = await issuersWith(stored).open([red, blue])
+      const restarted = await issuersWith(stored).createVerifier([red, blue])
       expect(await verify(restarted, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
     },
   )
@@ -164,7 +164,7 @@ describe('stored issuer keys', () => {
       const clusters = new Identities([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], { now: Date.now })
       expect(await verify(clusters, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
       const error = { code: stored ? 'TOKEN_REFUSED' : 'ISSUER_UNAVAILABLE' }
-      expect(await clusters.decide(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
+      expect(await clusters.verify(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
     },
   )
 
@@ -177,7 +177,7 @@ describe('stored issuer keys', () => {
     await writeFile('blue.json', JSON.stringify({ keys }))
     const stored = new Map()
     await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, all)
-    expect(await (await issuersWith(stored).open(all)).decide(key.jwt())).toMatchObject(decision)
+    expect(await (await issuersWith(stored).createVerifier(all)).verify(key.jwt())).toMatchObject(decision)
   })
 
   test("a cluster's keys are reloaded once when another cluster has a new key, not for each JWT", async () => {
@@ -189,7 +189,7 @@ describe('stored issuer keys', () => {
     }))
     const clusters = new Identities(all, parts)
     for (const each of [key, new IssuerKey(), key])
-      expect((await clusters.decide(each.jwt()))?.result).toBe(each === key ? 'yes' : 'undecided')
+      expect((await clusters.verify(each.jwt()))?.result).toBe(each === key ? 'yes' : 'undecided')
     expect(red).toHaveBeenCalledTimes(2)
   })
 
@@ -202,7 +202,7 @@ describe('stored issuer keys', () => {
       },
     }
     const verifyAtNewReplica = async (published: () => object) =>
-      verify(await issuersWith(new Map(), published, fleet).open([{ ...usual, name: 'ci' }]), key.jwt())
+      verify(await issuersWith(new Map(), published, fleet).createVerifier([{ ...usual, name: 'ci' }]), key.jwt())
     const down = () => Promise.reject(new Error('down'))
     await expect(verifyAtNewReplica(down)).rejects.toMatchObject({ code: 'ISSUER_UNAVAILABLE' })
     await verifyAtNewReplica(() => ({ keys: [jwk] }))
@@ -280,7 +280,7 @@ describe('a running mirror', () => {
   })
 
   test("shows an identity's audience on the setup page only to that identity's team", async () => {
-    const shown = async (options: object) => (await mirror.ask('/', options)).body.includes(AUDIENCE)
+    const shown = async (options: object) => (await mirror.request('/', options)).body.includes(AUDIENCE)
     expect([await shown(as('red')), await shown(bearer(key.jwt())), await shown(as('blue'))]).toEqual([
       true,
       true,

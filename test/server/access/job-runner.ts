@@ -9,7 +9,7 @@ import { CLIENT, type WorkspaceOptions } from '../../fixtures/terraform-cli.ts'
 
 /** What a CI system has for its jobs. */
 export interface RunnerParts {
-  readonly folder: string
+  readonly directory: string
   /** The stored token, if there is one. */
   readonly secret?: string
   readonly issueJwt: (audience: string) => string
@@ -89,7 +89,7 @@ export class JobRunner implements AsyncDisposable {
     }
     return {
       runner: [shell, '-eo', 'pipefail', '-c', run],
-      env: { RUNNER_TEMP: this.#parts.folder, ...endpoint, ...this.expand('github', env) },
+      env: { RUNNER_TEMP: this.#parts.directory, ...endpoint, ...this.expand('github', env) },
     }
   }
 
@@ -102,8 +102,8 @@ export class JobRunner implements AsyncDisposable {
   }
 
   async #pod(yaml: string): Promise<Process> {
-    const { folder, issueJwt } = this.#parts
-    const { containers, volumes } = parse(yaml.replaceAll('/var/run/', `${folder}/`))
+    const { directory, issueJwt } = this.#parts
+    const { containers, volumes } = parse(yaml.replaceAll('/var/run/', `${directory}/`))
     const [{ command, args, env, volumeMounts = [] }] = containers
     for (const { name, mountPath } of volumeMounts) {
       const { projected } = volumes.find((volume: { name: string }) => volume.name === name)

@@ -28,9 +28,9 @@ async function getLinks(config?: Record<string, unknown>): Promise<void> {
 async function use(paths = links, at: TestMirror = mirror): Promise<string> {
   const results = new Set<string>()
   for (const path of paths) {
-    const result = await resultOf(at.ask(path))
-    expect(await resultOf(at.ask(path, { method: 'HEAD' }))).toBe(result.slice(0, 3))
-    expect((await resultOf(at.ask(path, { headers: { range: 'bytes=0-3' } }))).replace('206', '200')).toBe(result)
+    const result = await resultOf(at.request(path))
+    expect(await resultOf(at.request(path, { method: 'HEAD' }))).toBe(result.slice(0, 3))
+    expect((await resultOf(at.request(path, { headers: { range: 'bytes=0-3' } }))).replace('206', '200')).toBe(result)
     results.add(result)
   }
   return [...results].join()
@@ -74,9 +74,9 @@ describe('signed download links', () => {
   test('a signed link grants no access to metadata or HTML pages', async () => {
     const [segment] = /~[^/]+/.exec(links[0] ?? '') ?? []
     const documents = Object.values(documentsOf(`${HOST}/red`))
-    for (const path of [...documents, ...documents]) await mirror.ask(path, as('red'))
+    for (const path of [...documents, ...documents]) await mirror.request(path, as('red'))
     expect(await use(documents.map((path) => path.replace('/red/', `/red/${segment}/`)))).toBe('403 LINK_INVALID')
-    const page = mirror.ask(`/providers/${HOST}/${segment}/`, { headers: { accept: 'text/html' } })
+    const page = mirror.request(`/providers/${HOST}/${segment}/`, { headers: { accept: 'text/html' } })
     expect(await resultOf(page)).toBe('404 ROUTE_NOT_FOUND')
   })
 

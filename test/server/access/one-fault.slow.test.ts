@@ -91,7 +91,7 @@ const base = { listen: { port: 0, tls: 'off' }, upstream: { retries: 0 }, log: {
 beforeAll(async () => {
   origin = opened.use(await startTeamsOrigin(['1.0.0']))
   mirror = opened.use(await startMirror({ origin, config: base, now: () => Date.now() + aheadMs }))
-  await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify(key.keySet))
+  await writeFile(join(mirror.directory, 'keys.json'), JSON.stringify(key.keySet))
 })
 afterAll(() => opened.disposeAsync())
 

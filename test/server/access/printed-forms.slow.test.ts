@@ -23,7 +23,7 @@ let runners: Record<'--token' | '--jwt', JobRunner>
 
 async function printRaw(...args: string[]): Promise<string> {
   const client = CLIENT?.product === 'OpenTofu' ? 'tofu' : 'terraform'
-  const usual = ['--config', join(mirror.folder, 'config.yaml'), '--base-url', mirror.url, '--for', client]
+  const usual = ['--config', join(mirror.directory, 'config.yaml'), '--base-url', mirror.url, '--for', client]
   const { code, stdout, stderr } = await runCommand(['client-config', ...usual, ...args], { TERRAMIRROR_TOKEN: '' })
   expect(code, stderr).toBe(0)
   return stdout
@@ -51,7 +51,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
   beforeAll(async () => {
     const origin = opened.use(await startTeamsOrigin(['1.0.0']))
     const key = new IssuerKey().publishAt(origin)
-    const repository = opened.use(await GitRepository.make())
+    const repository = opened.use(await GitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     origin.serveGit('red/net', repository)
     const identities = [identityEntry(origin, { policy: undefined, audience: 'api://mirror?a=1&b=$c' })]
@@ -61,7 +61,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
       hosts: { [HOST]: { caFile: './origin-ca.pem' } },
     }
     mirror = opened.use(await startMirror({ origin, config }))
-    const parts = { folder: mirror.folder, issueJwt: (aud: string) => key.jwt({ aud }) }
+    const parts = { directory: mirror.directory, issueJwt: (aud: string) => key.jwt({ aud }) }
     runners = {
       '--token': opened.use(await JobRunner.start({ ...parts, secret: TOKEN })),
       '--jwt': opened.use(await JobRunner.start(parts)),
@@ -100,7 +100,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
   })
 
   test('the printed .gitconfig makes git send the token', async () => {
-    const file = join(mirror.folder, 'gitconfig')
+    const file = join(mirror.directory, 'gitconfig')
     await writeFile(file, await print('--git', 'gitconfig', '--token', TOKEN))
     await install({ providers: {}, env: { ...runners['--token'].env, GIT_CONFIG_GLOBAL: file } }, [REPOSITORY])
   })
@@ -117,7 +117,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('client-config output, 
   })
 
   test("the setup page shows the same snippets as client-config, and never the visitor's token", async () => {
-    const page = (await mirror.ask('/', as('all'))).body.toString()
+    const page = (await mirror.request('/', as('all'))).body.toString()
     const shown = codeBlocksIn(page).map(({ code }) => code)
     const jobs = JOB_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
     for (const form of [[], ['--direct']]) {

@@ -32,34 +32,34 @@ beforeEach(() => origin.reset())
 describe('the server process', () => {
   test('reloads a changed configuration file, even after a symlink swap, and never logs the link key', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams({ linkKey: 'planted'.repeat(5) }) })
-    const { folder } = mirror
-    const file = join(folder, 'config.yaml')
+    const { directory } = mirror
+    const file = join(directory, 'config.yaml')
     await writeFile(`${file}.first`, await readFile(file))
-    await prepareFolder({ origin, folder, config: withoutRed })
-    await expect.poll(() => resultOf(mirror.ask(index, as('red')))).toBe('401 TOKEN_UNKNOWN')
+    await prepareFolder({ origin, directory, config: withoutRed })
+    await expect.poll(() => resultOf(mirror.request(index, as('red')))).toBe('401 TOKEN_UNKNOWN')
     await symlink(`${file}.first`, `${file}.link`)
     await rename(`${file}.link`, file)
-    await expect.poll(() => resultOf(mirror.ask(index, as('red')))).toBe('200')
+    await expect.poll(() => resultOf(mirror.request(index, as('red')))).toBe('200')
     expect(mirror.logText).not.toContain('planted')
   })
 
   test('keeps requiring auth if the configuration file is deleted, or loses auth without a SIGHUP', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams() })
-    await rm(join(mirror.folder, 'config.yaml'))
+    await rm(join(mirror.directory, 'config.yaml'))
     mirror.child.kill('SIGHUP')
     await expect.poll(() => mirror.logText).toContain('cannot be read')
-    await prepareFolder({ origin, folder: mirror.folder })
+    await prepareFolder({ origin, directory: mirror.directory })
     await expect.poll(() => mirror.logText).toContain('no longer has the section')
-    expect((await mirror.ask(index)).status).toBe(401)
+    expect((await mirror.request(index)).status).toBe(401)
     mirror.child.kill('SIGHUP')
-    await expect.poll(() => resultOf(mirror.ask(index))).toBe('200')
+    await expect.poll(() => resultOf(mirror.request(index))).toBe('200')
   })
 
   test('drops auth without SIGHUP if a YAML end marker shows that the configuration file is complete', async () => {
     await using mirror = await spawnMirror({ origin, config: twoTeams() })
-    await prepareFolder({ origin, folder: mirror.folder })
-    await writeFile(join(mirror.folder, 'config.yaml'), '\n...\n', { flag: 'a' })
-    await expect.poll(() => resultOf(mirror.ask(index))).toBe('200')
+    await prepareFolder({ origin, directory: mirror.directory })
+    await writeFile(join(mirror.directory, 'config.yaml'), '\n...\n', { flag: 'a' })
+    await expect.poll(() => resultOf(mirror.request(index))).toBe('200')
   })
 })
 
@@ -74,7 +74,7 @@ describe('a configuration reload', () => {
   ])('applies no change if %s is invalid, and logs the error', async (key, config) => {
     await using mirror = await startMirror({ origin, config: twoTeams() })
     await mirror.reload(config())
-    expect(await resultOf(mirror.ask(index, as('red')))).toBe('200')
+    expect(await resultOf(mirror.request(index, as('red')))).toBe('200')
     expect(mirror.logLines.find(({ level }) => level === 'error')).toMatchObject({ err: { key } })
     expect((await askAdmin(mirror, '//metrics')).text).toContain('terramirror_config_last_reload_successful 0\n')
   })
@@ -86,7 +86,7 @@ describe('a configuration reload', () => {
       level: 'warn',
       keys: ['listen.tls', 'mode'],
     })
-    expect((await mirror.ask(index, as('red'))).status).toBe(401)
+    expect((await mirror.request(index, as('red'))).status).toBe(401)
   })
 
   test.each([
@@ -94,7 +94,7 @@ describe('a configuration reload', () => {
     [twoTeams({ anonymous: 'public' }), 404],
   ])('stops serving cached fast-path responses to anonymous callers who lost access (%#)', async (config, status) => {
     await using mirror = await startMirror({ origin })
-    const requestIndex = () => mirror.ask(index, { headers: { connection: 'keep-alive' } })
+    const requestIndex = () => mirror.request(index, { headers: { connection: 'keep-alive' } })
     for (let round = 0; round < 4; round++) await requestIndex()
     await mirror.reload(config)
     expect((await requestIndex()).status).toBe(status)
@@ -104,12 +104,12 @@ describe('a configuration reload', () => {
     await using mirror = await startMirror({ origin })
     const slow = origin.fault({ kind: 'archive' }, { delayMs: 1_000 })
     const download = resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
-    await expect.poll(() => slow.struck).toBe(1)
+    await expect.poll(() => slow.hitCount).toBe(1)
     await mirror.reload({
       origins: { [HOST]: { token: 'rotated' }, 'new.example.test': { address: origin.address } },
       admin: { tokens: { ada: tokenEntry('ada', { role: 'read' }) } },
     })
-    expect([await download, slow.struck]).toEqual(['200', 1])
+    expect([await download, slow.hitCount]).toEqual(['200', 1])
     await mirror.index('blue/widget')
     expect(origin.requests.find(({ key }) => key === 'versions blue/widget')?.headers.authorization).toBe(
       'Bearer rotated',
@@ -137,9 +137,9 @@ describe('a configuration reload', () => {
     expect(await download()).toContain('UPSTREAM_TOO_LARGE')
     await mirror.reload({})
     expect(await download()).toBe('200')
-    await mirror.ask(index)
+    await mirror.request(index)
     await mirror.reload({ freshness: { versions: '0s' }, upstream: { userAgent: 'changed' } })
-    await mirror.ask(index)
+    await mirror.request(index)
     await expect
       .poll(() => origin.requests.findLast(({ key }) => key === 'versions red/widget')?.headers['user-agent'])
       .toContain('changed')
@@ -158,7 +158,7 @@ describe('a configuration reload', () => {
       },
     })
     await using mirror = await startMirror({ origin, config: configOf(0) })
-    for (const n of [0, 1]) await mirror.ask((await linksOf(mirror, `${HOST}/${teamOf(n)}`, as(`c${n}`))).archive)
+    for (const n of [0, 1]) await mirror.request((await linksOf(mirror, `${HOST}/${teamOf(n)}`, as(`c${n}`))).archive)
     using stack = new DisposableStack()
     const agent = stack.adopt(new Agent({ keepAlive: true, ca: mirror.caPem }), (each) => each.destroy())
     const read = (path: string, headers = {}) =>

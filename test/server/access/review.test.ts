@@ -61,7 +61,7 @@ describe('terramirror explain --policy', () => {
   })
 
   test('lists the versions that pass minimumAge only because their date is unknown', async () => {
-    await mirror.ask(`/v1/modules/${HOST}/red/net/aws/versions`, as('red'))
+    await mirror.request(`/v1/modules/${HOST}/red/net/aws/versions`, as('red'))
     const explain = async (query: string) => (await askAdmin(mirror, `/explain?address=${query}`)).text
     expect(await explain('red/net/aws&policy=red')).toContain('No date is known for 1.0.0, 1.1.0.')
     expect(await explain('red/net/aws&policy=red&version=1.1.0')).toContain('No date is known for 1.1.0.')

@@ -41,8 +41,8 @@ describe('a mirror with auth', () => {
   ])('responds with 401 %s on every protected route, even for metadata that was just served', async (code, options) => {
     const files = Object.values(await linksOf(mirror, `${HOST}/red`, as('red'))).map(unsigned)
     for (const path of [...Object.values(documents), ...files, '/', '/docs/limits.md', '/metrics', '/nothing']) {
-      for (let round = 0; round < 2; round++) await mirror.ask(path, as('red'))
-      const response = await mirror.ask(path, options)
+      for (let round = 0; round < 2; round++) await mirror.request(path, as('red'))
+      const response = await mirror.request(path, options)
       expect([path, response.status, response.json().code]).toEqual([path, 401, code])
       expect(response.headers['www-authenticate']).toMatch(/^Basic .*, Bearer /)
     }
@@ -55,27 +55,27 @@ describe('a mirror with auth', () => {
     ['the user name alone', index, basic(`${tokenOf('red')}:`)],
     ['a part of the path, beside the token of an origin', `/t/${tokenOf('red')}${index}`, as('foreign')],
   ])('accepts a token as %s, and logs its name', async (_, path, options) => {
-    const { status, headers } = await mirror.ask(path, options)
+    const { status, headers } = await mirror.request(path, options)
     expect(status).toBe(200)
     const line = () => mirror.logLines.find(({ requestId }) => requestId === headers['x-request-id'])
     await expect.poll(line).toMatchObject({ caller: 'red' })
   })
 
   test('accepts a token in the URL path only if it has inPath, and only for protocol routes', async () => {
-    expect(await resultOf(mirror.ask(`/t/${tokenOf('blue')}${index}`))).toBe('401 TOKEN_REFUSED')
-    for (const path of ['/', '/metrics']) expect((await mirror.ask(`/t/${tokenOf('red')}${path}`)).status).toBe(401)
+    expect(await resultOf(mirror.request(`/t/${tokenOf('blue')}${index}`))).toBe('401 TOKEN_REFUSED')
+    for (const path of ['/', '/metrics']) expect((await mirror.request(`/t/${tokenOf('red')}${path}`)).status).toBe(401)
   })
 
   test.each(['/healthz', '/readyz', '/ca.pem', '/ca-bundle.pem', '/any.example/.well-known/terraform.json'])(
     'serves %s without credentials',
     async (path) => {
-      for (const options of [{}, as('revoked')]) expect((await mirror.ask(path, options)).status).toBe(200)
+      for (const options of [{}, as('revoked')]) expect((await mirror.request(path, options)).status).toBe(200)
     },
   )
 
   test('serves metrics only on the admin listener, which rejects client tokens', async () => {
-    await mirror.ask(index, as('revoked'))
-    expect((await mirror.ask('/metrics', as('red'))).status).toBe(404)
+    await mirror.request(index, as('revoked'))
+    expect((await mirror.request('/metrics', as('red'))).status).toBe(404)
     expect((await askAdmin(mirror, '//metrics')).text).toContain(
       'terramirror_auth_refusals_total{code="TOKEN_REVOKED"}',
     )
@@ -89,20 +89,20 @@ describe('a mirror with auth', () => {
     const red = tokenEntry('red', { expires: new Date(Date.now() + 240_000).toISOString() })
     await using own = await startMirror({ origin, now: clock.now, config: twoTeams({ tokens: { red } }) })
     const { archive } = await linksOf(own, `${HOST}/red`, as('red'))
-    for (let round = 0; round < 3; round++) expect(await resultOf(own.ask(index, as('red')))).toBe('200')
+    for (let round = 0; round < 3; round++) expect(await resultOf(own.request(index, as('red')))).toBe('200')
     clock.advance(240_000)
-    expect(await resultOf(own.ask(index, as('red')))).toBe('401 TOKEN_EXPIRED')
-    expect(await resultOf(own.ask(archive))).toBe('401 TOKEN_EXPIRED')
+    expect(await resultOf(own.request(index, as('red')))).toBe('401 TOKEN_EXPIRED')
+    expect(await resultOf(own.request(archive))).toBe('401 TOKEN_EXPIRED')
   })
 
   test('treats an unknown token as anonymous if that is allowed, but rejects revoked and expired tokens', async () => {
     await using own = await startMirror({ origin, config: twoTeams({ anonymous: 'public' }) })
     for (const options of [{}, as('foreign')]) {
-      expect(await resultOf(own.ask((await linksOf(own, `${HOST}/acme`, options)).archive))).toBe('200')
-      expect(await resultOf(own.ask(index, options))).toBe('404 PROVIDER_NOT_FOUND')
-      expect(await resultOf(own.ask('/sign-in', options))).toBe('401 CREDENTIALS_MISSING')
+      expect(await resultOf(own.request((await linksOf(own, `${HOST}/acme`, options)).archive))).toBe('200')
+      expect(await resultOf(own.request(index, options))).toBe('404 PROVIDER_NOT_FOUND')
+      expect(await resultOf(own.request('/sign-in', options))).toBe('401 CREDENTIALS_MISSING')
     }
-    expect(await resultOf(own.ask('/sign-in', as('red')))).toBe('200')
+    expect(await resultOf(own.request('/sign-in', as('red')))).toBe('200')
     for (const name of ['revoked', 'expired']) expect((await own.index('acme/widget', as(name))).status).toBe(401)
   })
 
@@ -115,7 +115,10 @@ describe('a mirror with auth', () => {
     const shown: unknown[] = []
     for (const token of [...['red', 'blue', 'foreign', 'revoked'].map(tokenOf), ...jwts]) {
       for (const path of [index, '/providers/', '/providers/%00', ...links, ...links.map((link) => `${link}/more`)]) {
-        for (const response of [await own.ask(path, basic(`me:${token}`)), await own.ask(`/t/${token}${path}`)]) {
+        for (const response of [
+          await own.request(path, basic(`me:${token}`)),
+          await own.request(`/t/${token}${path}`),
+        ]) {
           shown.push(response.headers, response.body.toString())
         }
       }
@@ -144,7 +147,7 @@ test.each([
   async (trustedProxies, client) => {
     await using own = await startMirror({ origin, config: { listen: { port: 0, trustedProxies } } })
     const headers = { connection: 'keep-alive', 'x-forwarded-for': '198.51.100.1, 192.0.2.7, 127.0.0.9' }
-    for (const more of [{}, {}, {}, { cookie: 'a' }]) await own.ask(index, { headers: { ...headers, ...more } })
+    for (const more of [{}, {}, {}, { cookie: 'a' }]) await own.request(index, { headers: { ...headers, ...more } })
     const clients = () => own.logLines.filter(({ msg }) => msg === 'request').map((line) => line.client)
     await expect.poll(clients).toEqual(Array(4).fill(client))
   },

@@ -82,10 +82,10 @@ export function documentsOf(namespace: string) {
 export async function linksOf(mirror: TestMirror, namespace: string, options: Ask) {
   const { version, download, location } = documentsOf(namespace)
   const resolve = (link: unknown, from: string) => new URL(String(link), new URL(from, mirror.url)).pathname
-  const registry = (await mirror.ask(download, options)).json()
+  const registry = (await mirror.request(download, options)).json()
   const module = await askModule(mirror, `${namespace}/net/aws`, '1.0.0', options)
   return {
-    archive: resolve((await mirror.ask(version, options)).json().archives.linux_amd64.url, version),
+    archive: resolve((await mirror.request(version, options)).json().archives.linux_amd64.url, version),
     registryArchive: resolve(registry.download_url, download),
     sums: resolve(registry.shasums_url, download),
     signature: resolve(registry.shasums_signature_url, download),
@@ -108,6 +108,6 @@ export async function resultOf(pending: Promise<Answer>): Promise<string> {
 /** Runs an operator command against a mirror, and returns its output. */
 export async function operate(mirror: TestMirror, ...args: string[]): Promise<string> {
   const [program, ...first] = PROGRAM
-  const where = ['--config', join(mirror.folder, 'config.yaml'), '--server', mirror.adminUrl]
+  const where = ['--config', join(mirror.directory, 'config.yaml'), '--server', mirror.adminUrl]
   return (await promisify(execFile)(program, [...first, ...args, ...where], { env: PROCESS_ENV })).stdout
 }

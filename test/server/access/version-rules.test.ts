@@ -71,7 +71,7 @@ describe('a minimumAge of three days', () => {
     await using mirror = await start(policy, { freshness: { versions: '30d' } })
     for (let round = 0; round < 3; round++) await expectLists(mirror, ['1.0.0'])
     const day = new Date(published.getTime() + 3 * DAY).toISOString().slice(0, 10)
-    const { warnings } = (await mirror.ask(`/v1/providers/${HOST}/acme/widget/versions`)).json()
+    const { warnings } = (await mirror.request(`/v1/providers/${HOST}/acme/widget/versions`)).json()
     expect(warnings).toEqual([expect.stringMatching(`1.1.0 is too new.* on ${day}`)])
     const lines = mirror.logLines.filter(({ item }) => item === `${HOST}/acme/widget 1.1.0`)
     expect(lines).toMatchObject([{ reason: expect.stringContaining(day) }])
@@ -153,8 +153,8 @@ describe('a minimumAge of three days', () => {
       ['1.0.0', '1.1.0'].map((version) => `${HOST}/acme/${name}@${version}`),
     )
     expect((await operate(outside, 'warm', ...items)).match(/1.1.0.*too new/g)).toHaveLength(2)
-    await operate(outside, 'export', `${outside.folder}/all.tar`)
-    await operate(inside, 'import', `${outside.folder}/all.tar`)
+    await operate(outside, 'export', `${outside.directory}/all.tar`)
+    await operate(inside, 'import', `${outside.directory}/all.tar`)
     await expectLists(inside, ['1.0.0'])
     expect((await inside.archive('acme/widget', '1.0.0', 'linux_arm64')).json().error).toContain(
       'linux_arm64 is not cached',
@@ -170,8 +170,10 @@ describe('a minimumAge of three days', () => {
     await using outside = await start(undefined)
     await using inside = await start(policy, { mode: 'sealed' })
     for (const { version } of versions) await askModule(outside, 'acme/net/aws', version)
-    await operate(outside, 'export', `${outside.folder}/all.tar`)
-    expect(await operate(inside, 'import', `${outside.folder}/all.tar`)).toMatch(/1.0.0.*no release date.*\n2 imported/)
+    await operate(outside, 'export', `${outside.directory}/all.tar`)
+    expect(await operate(inside, 'import', `${outside.directory}/all.tar`)).toMatch(
+      /1.0.0.*no release date.*\n2 imported/,
+    )
     await expectLists(inside, [], ['1.0.0'])
   })
 

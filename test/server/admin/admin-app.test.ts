@@ -26,15 +26,15 @@ describe('admin token authentication', () => {
   test('denies a missing or wrong token on every route, without running any operation', async () => {
     const paths = listSamplePaths()
     expect(paths.length).toBeGreaterThan(18)
-    operations.asked.length = 0
+    operations.calls.length = 0
     for (const { method, path } of paths) {
       for (const token of [null, 'wrong', '', `${TOKEN}x`, TOKEN.slice(0, -1), TOKEN.toUpperCase()]) {
-        const { status, headers, json } = await server.ask(`/${path}`, { method, token })
+        const { status, headers, json } = await server.request(`/${path}`, { method, token })
         expect({ path, token, status, code: json.code }).toEqual({ path, token, status: 401, code: 'UNAUTHORIZED' })
         expect(headers['www-authenticate']).toBe('Bearer realm="Terramirror"')
       }
     }
-    expect(operations.asked).toEqual([])
+    expect(operations.calls).toEqual([])
   })
 
   test.each([
@@ -48,7 +48,7 @@ describe('admin token authentication', () => {
     ['TRACE', '//'],
     ['MKCOL', '//x'],
   ])('responds to %s %s without a token with only a generic 401', async (method, path) => {
-    const { status, json } = await server.ask(path, { method, token: null })
+    const { status, json } = await server.request(path, { method, token: null })
     expect({ status, ...json, request_id: '' }).toEqual({
       status: 401,
       error: expect.stringContaining('bearer token'),
@@ -59,7 +59,7 @@ describe('admin token authentication', () => {
 
   test('distinguishes a missing token from a wrong one, and points Terraform clients to listen.port', async () => {
     const getError = async (path: string, token: string | null): Promise<unknown> =>
-      (await server.ask(path, { token })).json.error
+      (await server.request(path, { token })).json.error
     expect(await getError('/jobs', null)).toMatch(/^the admin API needs its bearer token \(Authorization: Bearer …\)/)
     expect(await getError('/jobs', 'wrong')).toMatch(/^the Authorization header does not contain the bearer token/)
     expect(await getError('/jobs', 'wrong')).not.toContain('listen.port')
@@ -69,7 +69,7 @@ describe('admin token authentication', () => {
   test.each([`bearer ${TOKEN}`, `BEARER  ${TOKEN} `])(
     'accepts the Bearer scheme in any case and spacing: %s',
     async (authorization) => {
-      const { status } = await server.ask('/jobs', { headers: { authorization } })
+      const { status } = await server.request('/jobs', { headers: { authorization } })
       expect(status).toBe(200)
     },
   )
@@ -77,13 +77,13 @@ describe('admin token authentication', () => {
   test.each([TOKEN, `Basic ${TOKEN}`, `Bearer${TOKEN}`, `Bearer ${TOKEN} x`])(
     'rejects the malformed Authorization header %s',
     async (given) => {
-      expect((await server.ask('/jobs', { headers: { authorization: given } })).status).toBe(401)
+      expect((await server.request('/jobs', { headers: { authorization: given } })).status).toBe(401)
     },
   )
 
   test('ignores a token in the query string or the body', async () => {
-    expect((await server.ask(`/jobs?token=${TOKEN}&access_token=${TOKEN}`, { token: null })).status).toBe(401)
-    expect((await server.ask('/verify', { method: 'POST', body: { token: TOKEN }, token: null })).status).toBe(401)
+    expect((await server.request(`/jobs?token=${TOKEN}&access_token=${TOKEN}`, { token: null })).status).toBe(401)
+    expect((await server.request('/verify', { method: 'POST', body: { token: TOKEN }, token: null })).status).toBe(401)
   })
 
   test('responds with 401 without waiting for a large request body', async () => {
@@ -95,9 +95,9 @@ describe('admin token authentication', () => {
   })
 
   test('keeps tokens out of the log, the audit log and the metrics', async () => {
-    await server.ask('/jobs')
-    await server.ask(`/jobs?token=${TOKEN}`, { token: `${TOKEN}-wrong` })
-    await server.ask(`/pins/release`, { method: 'PUT', body: { items: [TOKEN], token: TOKEN } })
+    await server.request('/jobs')
+    await server.request(`/jobs?token=${TOKEN}`, { token: `${TOKEN}-wrong` })
+    await server.request(`/pins/release`, { method: 'PUT', body: { items: [TOKEN], token: TOKEN } })
     const output = [server.logText, JSON.stringify(await server.audit()), await server.metrics.text()].join()
     expect(output.includes(TOKEN)).toBe(false)
     expect(output.includes('UNAUTHORIZED')).toBe(true)
@@ -105,8 +105,8 @@ describe('admin token authentication', () => {
 
   test('logs and counts every denied request, but writes only one audit line a minute', async () => {
     await using other = await openAdminStage()
-    for (let each = 0; each < 5; each++) await other.ask('/jobs', { token: 'wrong' })
-    await other.ask('/jobs', { token: null })
+    for (let each = 0; each < 5; each++) await other.request('/jobs', { token: 'wrong' })
+    await other.request('/jobs', { token: null })
     const counted = await other.metrics.text()
     expect(counted).toContain('terramirror_admin_requests_total{route="refused",status="401"} 6')
     expect(counted).toContain('terramirror_admin_refused_tokens_total{reason="wrong"} 5')
@@ -149,7 +149,7 @@ describe('admin API routes', () => {
     ['PUT', '/packages', 405],
     ['OPTIONS', '/stats', 405],
   ])('%s %s responds with %i', async (method, path, status) => {
-    const response = await server.ask(path, { method })
+    const response = await server.request(path, { method })
     expect(response.status).toBe(status)
     expect(response.headers['cache-control']).toBe('no-store')
     expect(response.headers['x-request-id']).toMatch(/^[0-9a-f-]{36}$/)
@@ -157,19 +157,19 @@ describe('admin API routes', () => {
   })
 
   test('an unsupported method gets an Allow header with the supported methods', async () => {
-    expect((await server.ask('/pins/release', { method: 'POST' })).headers.allow).toBe('GET, HEAD, PUT, DELETE')
-    expect((await server.ask('/warm')).headers.allow).toBe('POST')
+    expect((await server.request('/pins/release', { method: 'POST' })).headers.allow).toBe('GET, HEAD, PUT, DELETE')
+    expect((await server.request('/warm')).headers.allow).toBe('POST')
   })
 
   test('a purge parses the item from the path, and forgets checksums only with forget=true', async () => {
-    operations.asked.length = 0
+    operations.calls.length = 0
     const scope = 'registry.example.test:8443/acme/Widget'
-    await server.ask(`/packages/${scope}`, { method: 'DELETE' })
-    await server.ask(`/packages/${scope}/v1?forget=true`, { method: 'DELETE' })
-    await server.ask(`/packages/${scope}/1.0/linux_arm64?forget=true`, { method: 'DELETE' })
-    await server.ask('/modules/registry.example.test/acme/vpc/aws', { method: 'DELETE' })
+    await server.request(`/packages/${scope}`, { method: 'DELETE' })
+    await server.request(`/packages/${scope}/v1?forget=true`, { method: 'DELETE' })
+    await server.request(`/packages/${scope}/1.0/linux_arm64?forget=true`, { method: 'DELETE' })
+    await server.request('/modules/registry.example.test/acme/vpc/aws', { method: 'DELETE' })
     const address = { hostname: 'registry.example.test:8443', namespace: 'acme', type: 'widget' }
-    expect(operations.asked).toEqual([
+    expect(operations.calls).toEqual([
       ['purge', { kind: 'provider', address }, { forget: false }],
       [
         'purge',
@@ -188,25 +188,25 @@ describe('admin API routes', () => {
   })
 
   test('next is the cursor of the following page, and null at the end', async () => {
-    operations.asked.length = 0
-    const { json } = await server.ask('/packages?limit=1')
-    await server.ask(`/packages?limit=1&cursor=${json.next}&q=x`)
-    const jobs = await server.ask('/jobs?limit=1')
-    await server.ask(`/jobs?limit=1&cursor=${jobs.json.next}`)
-    expect(operations.asked).toEqual([
+    operations.calls.length = 0
+    const { json } = await server.request('/packages?limit=1')
+    await server.request(`/packages?limit=1&cursor=${json.next}&q=x`)
+    const jobs = await server.request('/jobs?limit=1')
+    await server.request(`/jobs?limit=1&cursor=${jobs.json.next}`)
+    expect(operations.calls).toEqual([
       ['stock.listPackages', { limit: 1 }],
       ['stock.listPackages', { limit: 1, after: heldPackage.item, q: 'x' }],
       ['jobs.list', { limit: 1 }],
       ['jobs.list', { limit: 1, after: JOB_ID }],
     ])
-    expect((await server.ask('/modules')).json.next).toBeNull()
+    expect((await server.request('/modules')).json.next).toBeNull()
   })
 
   test('a warm request returns the new job in Location, and a dry run returns a plan', async () => {
-    const started = await server.ask('/warm', { method: 'POST', body: { providers: [{ source: 'acme/widget' }] } })
+    const started = await server.request('/warm', { method: 'POST', body: { providers: [{ source: 'acme/widget' }] } })
     expect([started.status, started.headers.location]).toEqual([202, `/admin/api/v1/jobs/${JOB_ID}`])
-    expect((await server.ask(String(`/${started.headers.location}`))).json.id).toBe(JOB_ID)
-    const dry = await server.ask('/warm', { method: 'POST', body: { dryRun: true } })
+    expect((await server.request(String(`/${started.headers.location}`))).json.id).toBe(JOB_ID)
+    const dry = await server.request('/warm', { method: 'POST', body: { dryRun: true } })
     expect([dry.status, dry.json.unknownSizes]).toEqual([200, 1])
   })
 
@@ -222,10 +222,10 @@ describe('admin API routes', () => {
       },
     })
     const body = { address: 'acme/widget', version: '1.0.0' }
-    const rejected = await other.ask('/refresh', { method: 'POST', body })
+    const rejected = await other.request('/refresh', { method: 'POST', body })
     const problem = { error: 'other bytes', code: 'ACCEPT_REQUIRED', request_id: rejected.headers['x-request-id'] }
     expect([rejected.status, rejected.json]).toEqual([409, { ...problem, ...result, outcome: 'changed' }])
-    expect((await other.ask('/refresh', { method: 'POST', body: { ...body, accept: true } })).status).toBe(200)
+    expect((await other.request('/refresh', { method: 'POST', body: { ...body, accept: true } })).status).toBe(200)
     expect(await other.audit()).toMatchObject([
       { action: 'refresh', target: 'acme/widget 1.0.0', result: 'refused', code: 'ACCEPT_REQUIRED' },
       { action: 'refresh', target: 'acme/widget 1.0.0', result: 'done' },
@@ -242,7 +242,7 @@ describe('admin request validation', () => {
       dryRun: 'yes',
       [secret.repeat(100)]: 1,
     }
-    const { status, json } = await server.ask('/warm', { method: 'POST', body })
+    const { status, json } = await server.request('/warm', { method: 'POST', body })
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems).toEqual([
       'body.providers[0].source: expected string, received number',
@@ -255,7 +255,7 @@ describe('admin request validation', () => {
 
   test('lists at most 100 validation problems, and counts the rest', async () => {
     const providers = Array.from({ length: 5_000 }, () => ({}))
-    const { json } = await server.ask('/warm', { method: 'POST', body: { providers } })
+    const { json } = await server.request('/warm', { method: 'POST', body: { providers } })
     expect(json.problems).toHaveLength(101)
     expect(json.problems.at(-1)).toBe('and 4900 more')
   })
@@ -270,7 +270,7 @@ describe('admin request validation', () => {
     [`/jobs/${JOB_ID}?outcome=bad`, 'query.outcome: expected done or held or'],
     ['/pins/UPPER', 'path.name: expected a-z, 0-9, dot, dash or underscore'],
   ])('rejects the invalid request %s with 400', async (path, problem) => {
-    const { status, json } = await server.ask(path)
+    const { status, json } = await server.request(path)
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems.join()).toContain(problem)
   })
@@ -282,7 +282,7 @@ describe('admin request validation', () => {
     ['a form', { body: 'a=b', headers: { 'content-type': 'application/x-www-form-urlencoded' } }, 'Content-Type:'],
     ['text', { body: '{}', headers: { 'content-type': 'text/plain' } }, 'Content-Type: expected application/json'],
   ])('rejects a request body that is %s', async (_, options, problem) => {
-    const { status, json } = await server.ask('/verify', { method: 'POST', ...options })
+    const { status, json } = await server.request('/verify', { method: 'POST', ...options })
     expect([status, json.code]).toEqual([400, 'REQUEST_INVALID'])
     expect(json.problems.join()).toContain(problem)
   })
@@ -294,15 +294,15 @@ describe('admin request validation', () => {
     '/packages/registry.example.test/acme/widget/1.0.0/linux',
     '/modules/registry.example.test/acme/vpc/AWS',
   ])('rejects the invalid address in %s with 400, and purges nothing', async (path) => {
-    operations.asked.length = 0
-    const { status } = await server.ask(path, { method: 'DELETE' })
+    operations.calls.length = 0
+    const { status } = await server.request(path, { method: 'DELETE' })
     expect(status).toBe(400)
-    expect(operations.asked).toEqual([])
+    expect(operations.calls).toEqual([])
   })
 
   test('accepts a body of up to 32 MB, and rejects a larger one before it is uploaded', async () => {
     const body = { lockFiles: Array.from({ length: 31 }, () => '# '.repeat(500_000)) }
-    const large = await server.ask('/warm', { method: 'POST', body })
+    const large = await server.request('/warm', { method: 'POST', body })
     expect(large.status).toBe(202)
     const socket = connect(server.port, '127.0.0.1')
     const head = ['POST /admin/api/v1/warm HTTP/1.1', 'Host: a', `Authorization: Bearer ${TOKEN}`]
@@ -332,18 +332,18 @@ describe('the audit log', () => {
       },
       pins: { ...standIns().pins, delete: () => Promise.reject(new Error('a bug')) },
     })
-    await other.ask('/packages')
-    await other.ask('/warm', { method: 'POST', body: { dryRun: true } })
-    const warmed = await other.ask('/warm', {
+    await other.request('/packages')
+    await other.request('/warm', { method: 'POST', body: { dryRun: true } })
+    const warmed = await other.request('/warm', {
       method: 'POST',
       body: { modules: [{ source: 'a/b/c' }], lockFiles: [''] },
     })
-    await other.ask('/jobs/other', { method: 'DELETE' })
-    await other.ask('/verify', { method: 'POST', body: {} })
-    await other.ask('/verify', { method: 'POST', body: { rate: 0 } })
-    await other.ask('/pins/release', { method: 'DELETE' })
-    await other.ask('/packages/registry.example.test/acme/widget/1.0', { method: 'DELETE' })
-    await other.ask('/nowhere', { method: 'DELETE' })
+    await other.request('/jobs/other', { method: 'DELETE' })
+    await other.request('/verify', { method: 'POST', body: {} })
+    await other.request('/verify', { method: 'POST', body: { rate: 0 } })
+    await other.request('/pins/release', { method: 'DELETE' })
+    await other.request('/packages/registry.example.test/acme/widget/1.0', { method: 'DELETE' })
+    await other.request('/nowhere', { method: 'DELETE' })
     const lines = await other.audit()
     expect(lines.map(({ action, target, result, code }) => [action, target, result, code].join(' | '))).toEqual([
       `warm | 1 modules, 1 lock files: job ${JOB_ID} | done | `,
@@ -381,14 +381,14 @@ test('an unexpected error returns a generic 500, and only the log has the detail
       },
     },
   })
-  const { status, json, text } = await other.ask('/stats')
+  const { status, json, text } = await other.request('/stats')
   expect([status, json.code]).toEqual([500, 'UNEXPECTED'])
   expect(text).not.toContain('secret inside')
   expect(other.logText).toContain('secret inside')
 })
 
 test('requests are logged and counted by route template, not by path', async () => {
-  await server.ask('/packages/registry.example.test/acme/widget/1.0.0', { method: 'DELETE' })
+  await server.request('/packages/registry.example.test/acme/widget/1.0.0', { method: 'DELETE' })
   const route = '/admin/api/v1/packages/:origin/:namespace/:type/:version'
   expect(await server.metrics.text()).toContain(`terramirror_admin_requests_total{route="${route}",status="200"}`)
   expect(server.logText.includes(`"method":"DELETE","route":"${route}","operator":"admin.token","status":200`)).toBe(

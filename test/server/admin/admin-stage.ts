@@ -44,7 +44,7 @@ export interface AdminStage extends AsyncDisposable {
   readonly logText: string
   readonly stopping: AbortController
   /** `path` is below the API's base, or absolute where it begins with two slashes. */
-  ask(path: string, options?: AdminAsk): Promise<AdminAnswer>
+  request(path: string, options?: AdminAsk): Promise<AdminAnswer>
   audit(): Promise<Record<string, unknown>[]>
 }
 
@@ -72,7 +72,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
     handle: createAdminRequestListener(app, { operators, audit, observer: metrics.admin, log }),
     onHandshakeFailure: () => undefined,
   })
-  const ask = (path: string, options: AdminAsk = {}): Promise<AdminAnswer> => send(listener.port, path, options)
+  const request = (path: string, options: AdminAsk = {}): Promise<AdminAnswer> => send(listener.port, path, options)
   return {
     app,
     operators,
@@ -83,7 +83,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
     get logText() {
       return lines.join('')
     },
-    ask,
+    request,
     async audit() {
       await own.idle()
       const text = await readFile(join(directory, 'journals', 'audit.ndjson'), 'utf8').catch(() => '')

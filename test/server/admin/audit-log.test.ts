@@ -64,10 +64,10 @@ test('a change that cannot be audited gets an error response, and is counted in 
     record: () => Promise.reject(new MirrorError('STORAGE_FULL', 'no room for the audit', { operation: 'append' })),
   }
   await using server = await openAdminStage({}, audit as unknown as AuditLog)
-  const done = await server.ask('/pins/release', { method: 'DELETE' })
+  const done = await server.request('/pins/release', { method: 'DELETE' })
   expect([done.status, done.json.code]).toEqual([507, 'STORAGE_FULL'])
-  const rejected = await server.ask('/verify', { method: 'POST', body: { rate: 0 } })
+  const rejected = await server.request('/verify', { method: 'POST', body: { rate: 0 } })
   expect([rejected.status, rejected.json.code]).toEqual([507, 'STORAGE_FULL'])
-  expect((await server.ask('/jobs')).status).toBe(200)
+  expect((await server.request('/jobs')).status).toBe(200)
   expect(await server.metrics.text()).toContain('terramirror_audit_failures_total 2')
 })

@@ -151,7 +151,7 @@ test.for([
 test('console search finds a CI job by project even if a mismatched claim made it anonymous', async () => {
   const { mirror } = await openMirror()
   const headers = { authorization: `Bearer ${key.jwt({ repository: 'acme-labs/billing' })}` }
-  expect((await mirror.ask(`/providers/${HOST}/team/tool/index.json`, { headers })).status).toBe(404)
+  expect((await mirror.request(`/providers/${HOST}/team/tool/index.json`, { headers })).status).toBe(404)
   const { text } = await (await signIn(mirror, await readToken(mirror))).open('search?q=acme-labs/billing')
   expect(text).toMatch(/team\/tool.*acme-labs\/billing.*as anonymous, because release requires repository to match/)
 })

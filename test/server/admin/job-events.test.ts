@@ -17,7 +17,7 @@ class ScriptedEvents {
   taken = 0
   readers = 0
 
-  tell(event: JobEvent): void {
+  emit(event: JobEvent): void {
     this.#waiting.push(event)
     this.#happened.emit('event')
   }
@@ -55,7 +55,7 @@ interface Follower {
   readonly text: () => string
   readonly ended: Promise<'end' | 'torn'>
   readonly contentType: string | undefined
-  leave(): void
+  disconnect(): void
 }
 
 async function follow(): Promise<Follower> {
@@ -76,30 +76,35 @@ async function follow(): Promise<Follower> {
     response.on('end', () => resolve('end'))
     response.on('error', () => resolve('torn'))
   })
-  return { text: () => text, ended, contentType: response.headers['content-type'], leave: () => outgoing.destroy() }
+  return {
+    text: () => text,
+    ended,
+    contentType: response.headers['content-type'],
+    disconnect: () => outgoing.destroy(),
+  }
 }
 
 const item: JobEvent = { event: 'item', data: jobItem }
 const end: JobEvent = { event: 'job', data: { ...job, state: 'done' } }
 
 test('streams job events as server-sent events as they happen, and ends after the final one', async () => {
-  script.tell({ event: 'job', data: job })
+  script.emit({ event: 'job', data: job })
   const follower = await follow()
   expect(follower.contentType).toBe('text/event-stream')
   const first = `event: job\ndata: ${JSON.stringify(job)}\n\n`
   await expect.poll(follower.text).toBe(first)
-  script.tell(item)
+  script.emit(item)
   const second = `event: item\ndata: ${JSON.stringify(jobItem)}\n\n`
   await expect.poll(follower.text).toBe(first + second)
-  script.tell(end)
+  script.emit(end)
   expect(await follower.ended).toBe('end')
   expect(follower.text()).toBe(`${first}${second}event: job\ndata: ${JSON.stringify(end.data)}\n\n`)
   await expect.poll(() => script.readers).toBe(0)
 })
 
 test('line breaks in an error message cannot forge a server-sent event', async () => {
-  script.tell({ event: 'item', data: { ...jobItem, reason: 'a\n\nevent: job\ndata: {}\r\n\r\n' } })
-  script.tell(end)
+  script.emit({ event: 'item', data: { ...jobItem, reason: 'a\n\nevent: job\ndata: {}\r\n\r\n' } })
+  script.emit(end)
   const follower = await follow()
   await follower.ended
   expect(follower.text().match(/^event:/gm)).toEqual(['event:', 'event:'])
@@ -107,16 +112,16 @@ test('line breaks in an error message cannot forge a server-sent event', async (
 })
 
 test('stops reading job events when the client disconnects', async () => {
-  script.tell(item)
+  script.emit(item)
   const follower = await follow()
   await expect.poll(follower.text).not.toBe('')
   expect(script.readers).toBe(1)
-  follower.leave()
+  follower.disconnect()
   await expect.poll(() => script.readers).toBe(0)
 })
 
 test('ends the event stream cleanly when the mirror stops', async () => {
-  script.tell(item)
+  script.emit(item)
   const follower = await follow()
   await expect.poll(follower.text).not.toBe('')
   server.stopping.abort()
@@ -151,7 +156,7 @@ describe('slow readers of job events', () => {
     const sockets = await Promise.all(Array.from({ length: 20 }, stall))
     await expect.poll(() => script.readers).toBe(20)
     const large: JobEvent = { event: 'item', data: { ...jobItem, reason: 'x'.repeat(100_000) } }
-    for (let each = 0; each < 300; each++) script.tell(large)
+    for (let each = 0; each < 300; each++) script.emit(large)
     await expect
       .poll(async () => {
         const before = script.taken
@@ -161,7 +166,7 @@ describe('slow readers of job events', () => {
       .toBe(0)
     // Socket buffer sizes vary by system. Without backpressure, each reader would consume 300 events.
     expect(script.taken).toBeLessThan(20 * 150)
-    script.tell(end)
+    script.emit(end)
     const quick = await follow()
     expect(await quick.ended).toBe('end')
     expect(quick.text().length).toBeGreaterThan(30_000_000)

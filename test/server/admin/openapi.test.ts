@@ -31,7 +31,7 @@ beforeAll(async () => {
       },
     },
   })
-  document = (await server.ask('/openapi.json')).json
+  document = (await server.request('/openapi.json')).json
   check = createDocumentCheck(document)
 })
 afterAll(() => server[Symbol.asyncDispose]())
@@ -115,7 +115,7 @@ describe('responses and the OpenAPI document', () => {
   test.each(requests)(
     'the response of %s %s matches its OpenAPI schema (%s)',
     async (template, method, path, options, expected) => {
-      const { status, json } = await server.ask(path, { ...options, method: method.toUpperCase() })
+      const { status, json } = await server.request(path, { ...options, method: method.toUpperCase() })
       expect(status).toBe(expected)
       expect(problemsWith(`/admin/api/v1${template}`, method, status, json)).toEqual([])
     },
@@ -133,7 +133,7 @@ describe('responses and the OpenAPI document', () => {
   })
 
   test('each job event matches the JobEvent schema', async () => {
-    const { text } = await server.ask(`/jobs/${JOB_ID}/events`)
+    const { text } = await server.request(`/jobs/${JOB_ID}/events`)
     const events = [...text.matchAll(/^event: (\w+)\ndata: (.*)\n\n/gm)].map(([, event, data = '']) => ({
       event,
       data: JSON.parse(data),

@@ -17,17 +17,17 @@ beforeEach(async () => {
 })
 afterEach(() => server[Symbol.asyncDispose]())
 
-const statusWith = async (token: string | null) => (await server.ask('/stats', { token })).status
+const statusWith = async (token: string | null) => (await server.request('/stats', { token })).status
 
 test('every mutating route denies the read role before it runs any operation', async () => {
   const changes = listRoutes(server.app).filter((route) => !route.startsWith('GET '))
   expect(changes.length).toBeGreaterThan(10)
   for (const route of changes) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
-    const { status, json } = await server.ask(`/${path}`, { method, token: 'secret-of-bob', body: {} })
+    const { status, json } = await server.request(`/${path}`, { method, token: 'secret-of-bob', body: {} })
     expect({ route, status, code: json.code }).toEqual({ route, status: 403, code: 'ROLE_INSUFFICIENT' })
   }
-  expect(operations.asked).toEqual([])
+  expect(operations.calls).toEqual([])
   expect(await server.audit()).toMatchObject(changes.map(() => ({ who: 'bob', result: 'refused' })))
   expect(await statusWith('secret-of-bob')).toBe(200)
 })
@@ -36,22 +36,22 @@ test('every admin API route denies the metrics role', async () => {
   server.operators.replace({ bob: { ...bob, role: 'metrics' } })
   for (const route of listRoutes(server.app)) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
-    const { status } = await server.ask(`/${path}`, { method, token: 'secret-of-bob' })
+    const { status } = await server.request(`/${path}`, { method, token: 'secret-of-bob' })
     expect({ route, status }).toEqual({ route, status: 403 })
   }
-  expect(operations.asked).toEqual([])
+  expect(operations.calls).toEqual([])
   expect(await server.audit()).toContainEqual(expect.objectContaining({ action: 'export', result: 'refused' }))
 })
 
 test('the audit log records who exported what', async () => {
-  await server.ask('/export?pins=production', { token: 'secret-of-bob' })
+  await server.request('/export?pins=production', { token: 'secret-of-bob' })
   const target = expect.stringMatching(/^\d+ items with pins=production$/)
   expect(await server.audit()).toMatchObject([{ who: 'bob', action: 'export', target, result: 'done' }])
 })
 
 test('the audit log and the request log name the operator, but never the token', async () => {
-  await server.ask(`/jobs/${JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
-  await server.ask(`/jobs/${JOB_ID}`, { method: 'DELETE' })
+  await server.request(`/jobs/${JOB_ID}`, { method: 'DELETE', token: 'secret-of-alice' })
+  await server.request(`/jobs/${JOB_ID}`, { method: 'DELETE' })
   const audit = await server.audit()
   expect(audit).toMatchObject([
     { who: 'alice', result: 'done' },
@@ -66,7 +66,7 @@ test('a removed operator is denied immediately, and other operators keep their a
   server.operators.replace({ bob })
   expect(await statusWith('secret-of-alice')).toBe(401)
   expect(await statusWith('secret-of-bob')).toBe(200)
-  expect((await server.ask('/stats')).status).toBe(200)
+  expect((await server.request('/stats')).status).toBe(200)
 })
 
 test('the admin API accepts neither a token hash nor an empty token', async () => {

@@ -14,9 +14,9 @@ test('a second large request waits for the first, while small requests proceed',
   const { running, run: plan } = createBlockedOperation({ items: [], bytes: 0, unknownSizes: 0 })
   await using server = await openAdminStage({ warm: { plan, start: () => Promise.reject(new Error('not asked for')) } })
   const body = `{"dryRun":true}${' '.repeat(21_000_000)}`
-  const responses = [1, 2].map(() => server.ask('/warm', { method: 'POST', body }))
+  const responses = [1, 2].map(() => server.request('/warm', { method: 'POST', body }))
   await expect.poll(() => running.length).toBe(1)
-  expect((await server.ask('/verify', { method: 'POST', body: {} })).status).toBe(202)
+  expect((await server.request('/verify', { method: 'POST', body: {} })).status).toBe(202)
   expect(running.length).toBe(1)
   running[0]?.()
   await expect.poll(() => running.length).toBe(2)
@@ -31,7 +31,7 @@ test('a client that disconnects during its upload releases its share of the body
   for (const socket of sockets) socket.write(`${head}\r\nExpect: 100-continue\r\n\r\n{`)
   await Promise.all(sockets.map((socket) => once(socket, 'data')))
   for (const socket of sockets) socket.destroy()
-  expect((await server.ask('/verify', { method: 'POST', body: `{}${' '.repeat(21_000_000)}` })).status).toBe(202)
+  expect((await server.request('/verify', { method: 'POST', body: `{}${' '.repeat(21_000_000)}` })).status).toBe(202)
 })
 
 test.each([
@@ -39,17 +39,17 @@ test.each([
   ['more than 250000 JSON values', () => `{"providers":[${'{},'.repeat(200_000)}{}]}`],
 ])('a fully uploaded body is rejected with the message "%s"', async (problem, createBody) => {
   await using server = await openAdminStage()
-  const { status, json } = await server.ask('/warm', { method: 'POST', body: createBody() })
+  const { status, json } = await server.request('/warm', { method: 'POST', body: createBody() })
   expect([status, json.problems]).toEqual([400, [`body: ${problem}`]])
 })
 
 test('a third import waits until one of two running imports has ended', async () => {
-  const { running, run: take } = createBlockedOperation({ items: [], changes: [], gaps: [] })
-  await using server = await openAdminStage({ import: { take } })
+  const { running, run: importArchive } = createBlockedOperation({ items: [], changes: [], gaps: [] })
+  await using server = await openAdminStage({ import: { importArchive } })
   const headers = { 'content-type': 'application/x-tar' }
-  const responses = [1, 2, 3].map(() => server.ask('/import', { method: 'POST', body: 'tar', headers }))
+  const responses = [1, 2, 3].map(() => server.request('/import', { method: 'POST', body: 'tar', headers }))
   await expect.poll(() => running.length).toBe(2)
-  await server.ask('/stats')
+  await server.request('/stats')
   expect(running.length).toBe(2)
   running[0]?.()
   await expect.poll(() => running.length).toBe(3)

@@ -106,14 +106,14 @@ async function* sampleTar(): AsyncGenerator<Uint8Array> {
 }
 
 /** Operations that return fixed sample results, and record their calls. */
-export function standIns(): Operations & { readonly asked: unknown[][] } {
+export function standIns(): Operations & { readonly calls: unknown[][] } {
   const calls: unknown[][] = []
   const recordCall = <T>(name: string, value: T, ...args: unknown[]): T => {
     calls.push([name, ...args])
     return value
   }
   return {
-    asked: calls,
+    calls,
     jobs: {
       list: (page) => recordCall('jobs.list', { items: [job], next: JOB_ID }, page),
       get: (id) => {
@@ -137,7 +137,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
       start: async (request) => recordCall('warm.start', job, request),
     },
     verify: { start: async (request) => recordCall('verify.start', { ...job, kind: 'verify' as const }, request) },
-    stock: {
+    cacheListing: {
       listPackages: async (query) =>
         recordCall('stock.listPackages', { items: [heldPackage], next: heldPackage.item }, query),
       listModules: async (query) => recordCall('stock.listModules', { items: [sampleCachedModule] }, query),
@@ -186,7 +186,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
         recordCall('export', { items: 1, bytes: 100, warnings: [], gaps: 0, archive: () => sampleTar() }, selection),
     },
     import: {
-      take: async (archive) => {
+      importArchive: async (archive) => {
         for await (const chunk of archive) calls.push(['import', chunk.length])
         const items = [{ item: 'x', outcome: 'failed' as const, reason: 'it is damaged', code: 'CHECKSUM_MISMATCH' }]
         return { items, changes: [], gaps: [] }

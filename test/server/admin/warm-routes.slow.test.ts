@@ -35,7 +35,7 @@ afterAll(async () => {
 
 /** Posts a file with curl's default headers. */
 async function post(query: string, content: string | Buffer, { at = mirror as TestMirror, as = '--data-binary' } = {}) {
-  const file = join(at.folder, 'posted.hcl')
+  const file = join(at.directory, 'posted.hcl')
   await writeFile(file, content)
   const headers = ['-H', `Authorization: Bearer ${await readToken(at)}`, '--cacert', join(at.dataDir, 'trust/ca.pem')]
   const ended = Promise.withResolvers<{ code: unknown; body: string }>()
@@ -57,7 +57,7 @@ async function postStuck(name: string, at: TestMirror = mirror) {
   const { promise: until, resolve: release } = Promise.withResolvers<void>()
   const fault = origin.fault({ kind: 'archive', provider: `acme/${name}` }, { until })
   const posted = await post(`pin=${name}`, lockOf(name), { at })
-  await expect.poll(() => fault.struck, { timeout: 20_000 }).toBeGreaterThan(0)
+  await expect.poll(() => fault.hitCount, { timeout: 20_000 }).toBeGreaterThan(0)
   return { ...posted, release }
 }
 
@@ -113,7 +113,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   test.each(['curl', 'command'])(
     'marks the existing pin set as incomplete if nothing could be fetched: %s',
     async (name) => {
-      const file = join(mirror.folder, 'next-week.hcl')
+      const file = join(mirror.directory, 'next-week.hcl')
       const exportStrictly = () => operate(mirror, 'export', `${file}.tar`, '--pins', name, '--strict')
       await writeFile(file, lockOf('none'))
       await warm(`pin=${name}`, lockOf('alpha'))

@@ -8,7 +8,7 @@ let document: ApiDocument
 
 beforeAll(async () => {
   server = await openAdminStage()
-  document = (await server.ask('/openapi.json')).json
+  document = (await server.request('/openapi.json')).json
 })
 afterAll(() => server[Symbol.asyncDispose]())
 
@@ -20,7 +20,7 @@ test('no fuzzed request causes a 5xx, and every error response has a code and a 
       status,
       json,
       headers: responseHeaders,
-    } = await server.ask(`/${path}`, {
+    } = await server.request(`/${path}`, {
       method,
       headers,
       ...(hasBody ? { body } : {}),

@@ -20,7 +20,7 @@ export class ArchiveJudge {
    * Checks an archive, or a range of it, and records that it is cached from now on.
    * @throws Violation
    */
-  judgeWhole(request: Question, response: Answer, life: number): void {
+  checkComplete(request: Question, response: Answer, life: number): void {
     const { status, headers, body } = response
     const { version, platform } = this.#servable(request)
     const content = this.#findContent(request, response)
@@ -36,11 +36,11 @@ export class ArchiveJudge {
         `WRONG BYTES: ${body.length} bytes with SHA-256 ${digest} as ${start}-${end} of ${archive.digest}`,
       )
     }
-    this.#cacheModel.noteReceived(version, { platform, content, life })
+    this.#cacheModel.recordReceived(version, { platform, content, life })
   }
 
   /** @throws Violation */
-  judgeHead(request: Question, response: Answer): void {
+  checkHead(request: Question, response: Answer): void {
     const { headers, body } = response
     const { version, platform } = this.#servable(request)
     const archive = this.#findContent(request, response).archives.get(platform)
@@ -60,7 +60,7 @@ export class ArchiveJudge {
    * A client that disconnected must have received a prefix of the right bytes, or nothing.
    * @throws Violation
    */
-  judgePart(request: Question, response: Answer): void {
+  checkAborted(request: Question, response: Answer): void {
     const { platform = '' } = request
     if (response.status !== 200 || response.body.length === 0) return
     const archive = this.#findContent(request, response).archives.get(platform)
@@ -73,7 +73,7 @@ export class ArchiveJudge {
    * A 304 or 416 must refer to an archive that the mirror may serve.
    * @throws Violation
    */
-  judgeUnsent(request: Question, response: Answer, head: boolean): void {
+  checkWithoutBody(request: Question, response: Answer, head: boolean): void {
     const { platform } = this.#servable(request)
     const { bytes } = this.#findContent(request, response, !head).archives.get(platform) ?? {}
     if (response.body.length > 0) throw new Violation(`an answer ${response.status} has a body`)

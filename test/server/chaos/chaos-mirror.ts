@@ -22,7 +22,7 @@ const PROCESS_TIMEOUT_MS = 120_000
 
 /** A mirror process that can be restarted on the same data directory. Each run of the process is one "life". */
 export class ChaosMirror implements AsyncDisposable {
-  readonly folder: string
+  readonly directory: string
   /** Set when the process has ended by itself. */
   crash: string | undefined
   readonly #log: string[] = []
@@ -36,7 +36,7 @@ export class ChaosMirror implements AsyncDisposable {
   #expectsEnd = false
 
   private constructor(directory: string, { origin, machine }: World) {
-    this.folder = directory
+    this.directory = directory
     this.#origin = origin
     this.#machine = machine
   }
@@ -49,7 +49,7 @@ export class ChaosMirror implements AsyncDisposable {
   }
 
   get dataDir(): string {
-    return join(this.folder, 'data')
+    return join(this.directory, 'data')
   }
 
   /** Counts the starts, from 1. */
@@ -72,9 +72,9 @@ export class ChaosMirror implements AsyncDisposable {
 
   /** Starts the process. @throws Error with the log if it does not come up */
   async start({ sealed = false, aheadMs }: { sealed?: boolean; aheadMs: number }): Promise<void> {
-    const configFile = join(this.folder, 'config.yaml')
+    const configFile = join(this.directory, 'config.yaml')
     await writeFile(configFile, stringify(this.#config(sealed)))
-    this.#history.noteStart({ sealed })
+    this.#history.recordStarting({ sealed })
     this.#expectsEnd = false
     const child = spawn(process.execPath, ['--expose-gc', CHAOS_MIRROR, configFile, String(aheadMs)], {
       // Nothing is inherited: what is open must be the mirror's own.
@@ -96,12 +96,12 @@ export class ChaosMirror implements AsyncDisposable {
     })
     const { url, caFile } = await this.#withTimeout(started.promise, child, 'start')
     this.#client = new Client(url, await readFile(caFile, 'utf8'))
-    await this.#history.noteUp()
+    await this.#history.recordUp()
   }
 
   /** Stops the process gracefully, with a readable disk. It must exit by itself, with code 0. */
   async stop(): Promise<void> {
-    if (this.#history.diskTrouble === 'unreadable') await this.setDisk({ kind: 'none' })
+    if (this.#history.activeDiskFault === 'unreadable') await this.setDisk({ kind: 'none' })
     await this.#endWith('stop', async (child) => {
       this.#sendCommand({ order: 'stop', graceMs: 3_000 }).catch(() => undefined)
       const [code] = await this.#withTimeout(once(child, 'exit'), child, 'end')
@@ -125,8 +125,8 @@ export class ChaosMirror implements AsyncDisposable {
   /** The disk behaves like this until the next call, or the end of the process. */
   async setDisk(fault: DiskFault): Promise<void> {
     const apply = (): Promise<unknown> => this.#sendCommand({ order: 'disk', fault })
-    if (fault.kind === 'none') await this.#history.endDiskTrouble(apply)
-    else if (this.#history.diskTrouble === undefined) await this.#history.beginDiskTrouble(fault.kind, apply)
+    if (fault.kind === 'none') await this.#history.endDiskFault(apply)
+    else if (this.#history.activeDiskFault === undefined) await this.#history.beginDiskFault(fault.kind, apply)
   }
 
   async usage(): Promise<Usage> {
@@ -140,9 +140,9 @@ export class ChaosMirror implements AsyncDisposable {
     return Promise.all(names.map((name) => readlink(join(directory, name)).catch(() => 'gone')))
   }
 
-  async ask(path: string, options?: Ask): Promise<Answer> {
+  async request(path: string, options?: Ask): Promise<Answer> {
     const client = this.#client
-    if (client !== undefined) return client.ask(path, options)
+    if (client !== undefined) return client.request(path, options)
     const now = performance.now()
     const nothing = { status: 0, headers: {}, body: Buffer.alloc(0), whole: false, left: false }
     return { ...nothing, span: { from: now, to: now }, trouble: 'the mirror does not run' }
@@ -154,14 +154,14 @@ export class ChaosMirror implements AsyncDisposable {
   }
 
   /** The state of the mirror during a request. */
-  circumstances(span: Span): Circumstances {
-    return this.#history.circumstances(span)
+  getConditions(span: Span): Circumstances {
+    return this.#history.getConditions(span)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#child?.exitCode === null && this.#child.signalCode === null) await this.kill()
     this.closeClient()
-    await rm(this.folder, { recursive: true, force: true })
+    await rm(this.directory, { recursive: true, force: true })
   }
 
   async #endWith(how: string, end: (child: ChildProcess) => Promise<void>): Promise<void> {
@@ -169,12 +169,12 @@ export class ChaosMirror implements AsyncDisposable {
     if (child === undefined) throw new Error(`cannot ${how} a mirror that does not run`)
     if (child.exitCode !== null || child.signalCode !== null) throw new Error('the mirror has ended by itself')
     this.#expectsEnd = true
-    await this.#history.noteEnd()
+    await this.#history.recordStopping()
     await end(child)
     this.#child = undefined
     this.#client?.close()
     this.#client = undefined
-    await this.#history.endDiskTrouble(async () => undefined)
+    await this.#history.endDiskFault(async () => undefined)
   }
 
   #sendCommand(command: Order): Promise<unknown> {

@@ -11,9 +11,11 @@ describe.concurrent('random client, origin, clock, disk and process faults', () 
     { timeout: 900_000 },
     async (seed) => {
       const report = await run({ seed, steps: STEPS })
-      const { steps, seconds, busySeconds, lives, rests } = report
+      const { steps, seconds, busySeconds, lives, idleSamples } = report
       const time = `${seconds} s (machine busy for ${busySeconds} s)`
-      console.info(`chaos, seed ${seed}: ${steps} steps in ${time}, ${lives} lives, ${JSON.stringify(rests.at(-1))}`)
+      console.info(
+        `chaos, seed ${seed}: ${steps} steps in ${time}, ${lives} lives, ${JSON.stringify(idleSamples.at(-1))}`,
+      )
       if (report.violation !== undefined) console.error(report.violation)
       expect(report.violation).toBeUndefined()
       expect(report.steps).toBe(STEPS)

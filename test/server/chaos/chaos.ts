@@ -16,8 +16,8 @@ export interface ChaosParts {
   readonly random: Random
   readonly world: World
   readonly mirror: ChaosMirror
-  readonly knowledge: Knowledge
-  readonly judge: Judge
+  readonly cacheModel: Knowledge
+  readonly checker: Judge
 }
 
 export interface Pose extends Ask {
@@ -32,12 +32,12 @@ export class Chaos {
   readonly random: Random
   readonly world: World
   readonly mirror: ChaosMirror
-  readonly knowledge: Knowledge
-  readonly judge: Judge
+  readonly cacheModel: Knowledge
+  readonly checker: Judge
   /** What was done, a line each. */
   readonly trail: string[] = []
   /** Response counts by route and status. */
-  readonly answers: Record<string, number> = {}
+  readonly responseCounts: Record<string, number> = {}
   /** Blobs that were damaged on purpose. They may stay on disk until the mirror detects the damage. */
   readonly damagedDigests = new Set<string>()
   violation: string | undefined
@@ -50,8 +50,8 @@ export class Chaos {
     this.random = parts.random
     this.world = parts.world
     this.mirror = parts.mirror
-    this.knowledge = parts.knowledge
-    this.judge = parts.judge
+    this.cacheModel = parts.cacheModel
+    this.checker = parts.checker
   }
 
   get pending(): number {
@@ -59,22 +59,22 @@ export class Chaos {
   }
 
   /** Adds to the trail. */
-  note(text: string): void {
+  log(text: string): void {
     this.trail.push(`#${this.step} ${text}`)
     if (this.trail.length > 400) this.trail.splice(0, 200)
   }
 
   /** Sends a request and checks the response. A background request resolves without waiting for it. */
-  async pose(request: Question, options: Pose = {}): Promise<Answer | undefined> {
+  async requestAndCheck(request: Question, options: Pose = {}): Promise<Answer | undefined> {
     const { background = false, path = pathOf(request), ...clientOptions } = options
     const label = `${clientOptions.method ?? 'GET'} ${path}${describe(clientOptions)}`
-    this.note(`${label}${background ? ' (background)' : ''}`)
-    if (request.route === 'archive' && request.version !== undefined) this.knowledge.noteAsked(request.version)
+    this.log(`${label}${background ? ' (background)' : ''}`)
+    if (request.route === 'archive' && request.version !== undefined) this.cacheModel.recordRequested(request.version)
     const startStep = this.step
-    const work = this.mirror.ask(path, clientOptions).then((response) => {
+    const work = this.mirror.request(path, clientOptions).then((response) => {
       this.#count(request, response)
       try {
-        this.judge.judge(request, response, clientOptions.method === 'HEAD')
+        this.checker.check(request, response, clientOptions.method === 'HEAD')
       } catch (error) {
         if (!(error instanceof Violation)) throw error
         const history = request.version === undefined ? '' : `\n  published: ${historyOf(request.version)}`
@@ -102,10 +102,10 @@ export class Chaos {
 
   /** Requests a path whose status does not depend on the state of the test. */
   async expectStatus(path: string, expected: readonly number[], clientOptions: Ask = {}): Promise<Answer> {
-    this.note(`${clientOptions.method ?? 'GET'} ${path} (expecting ${expected.join(' or ')})`)
-    const response = await this.mirror.ask(path, clientOptions)
+    this.log(`${clientOptions.method ?? 'GET'} ${path} (expecting ${expected.join(' or ')})`)
+    const response = await this.mirror.request(path, clientOptions)
     const count = `fixed ${response.status}`
-    this.answers[count] = (this.answers[count] ?? 0) + 1
+    this.responseCounts[count] = (this.responseCounts[count] ?? 0) + 1
     if (!expected.includes(response.status)) this.fail(`${path}: expected ${expected}, got ${summarize(response)}`)
     return response
   }
@@ -125,7 +125,7 @@ export class Chaos {
   #count({ route }: Question, { status, left, headers }: Answer): void {
     const outcome = headers['terramirror-cache'] ?? ''
     const key = left ? `${route} left` : `${route} ${status} ${outcome}`.trimEnd()
-    this.answers[key] = (this.answers[key] ?? 0) + 1
+    this.responseCounts[key] = (this.responseCounts[key] ?? 0) + 1
   }
 }
 

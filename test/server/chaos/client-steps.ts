@@ -36,15 +36,15 @@ async function sendRandomRequest(
   route: Question['route'],
   options: Record<string, unknown> = {},
 ): Promise<void> {
-  await chaos.pose(chooseQuestion(chaos, route), { ...options, background: chaos.random.chance(BACKGROUND) })
+  await chaos.requestAndCheck(chooseQuestion(chaos, route), { ...options, background: chaos.random.chance(BACKGROUND) })
 }
 
 /** Like a real client, requests the version list, one VERSION.json, and the archive that it links to. */
 async function install(chaos: Chaos): Promise<void> {
   const provider = choosePublished(chaos)
-  await chaos.pose({ route: 'index', provider, foreign: false, version: undefined, platform: undefined })
+  await chaos.requestAndCheck({ route: 'index', provider, foreign: false, version: undefined, platform: undefined })
   const request = chooseFrom(chaos, 'document', provider)
-  const document = await chaos.pose(request)
+  const document = await chaos.requestAndCheck(request)
   const { version } = request
   if (document?.status !== 200 || version === undefined) return
   const { archives } = JSON.parse(document.body.toString()) as { archives: Record<string, { url: string }> }
@@ -53,7 +53,7 @@ async function install(chaos: Chaos): Promise<void> {
   const link = archives[platform]?.url
   if (link === undefined) return
   const path = new URL(link, `https://mirror.test/providers/${provider.name}/${version.version}.json`).pathname
-  await chaos.pose({ ...request, route: 'archive', platform }, { path })
+  await chaos.requestAndCheck({ ...request, route: 'archive', platform }, { path })
 }
 
 async function sendConditionalRequest(chaos: Chaos): Promise<void> {
@@ -62,7 +62,7 @@ async function sendConditionalRequest(chaos: Chaos): Promise<void> {
   const digest = version?.editions.at(-1)?.content.archives.get(platform)?.digest ?? '0'.repeat(64)
   const header = chaos.random.pick(['if-none-match', 'if-range'])
   const range = header === 'if-range' ? { range: chooseRange(chaos) } : {}
-  await chaos.pose(request, { headers: { [header]: `"${digest}"`, ...range } })
+  await chaos.requestAndCheck(request, { headers: { [header]: `"${digest}"`, ...range } })
 }
 
 /** Sends many identical requests, and aborts some. Without faults, the origin gets at most one archive request. */
@@ -73,12 +73,12 @@ async function burst(chaos: Chaos, route: Question['route']): Promise<void> {
   const before = world.archiveRequests(request)
   const clients = Array.from({ length: random.int(5, 20) }, () => {
     const leaves = random.chance(LEAVE) ? { leaveAfterMs: random.int(0, 120) } : {}
-    return chaos.pose(request, leaves)
+    return chaos.requestAndCheck(request, leaves)
   })
   const responses = await Promise.all(clients)
   const span = { from, to: performance.now() }
-  const conditions = mirror.circumstances(span)
-  const alone = world.troubles.count === 0 && world.troubles.for(scopeOf(request), span).length === 0
+  const conditions = mirror.getConditions(span)
+  const alone = world.faults.count === 0 && world.faults.findAffecting(scopeOf(request), span).length === 0
   const good = responses.every((response) => response?.left || response?.status === 200)
   const calm =
     alone && good && !conditions.disturbed && !conditions.unwritable && request.version?.editions.length === 1
@@ -94,7 +94,7 @@ async function disconnectEarly(chaos: Chaos): Promise<void> {
     { leaveAfterMs: random.int(0, 60) },
     { pauseMs: 50, leaveAfterMs: random.int(60, 200) },
   ])
-  await chaos.pose(chooseQuestion(chaos, 'archive'), { ...options, background: random.chance(BACKGROUND) })
+  await chaos.requestAndCheck(chooseQuestion(chaos, 'archive'), { ...options, background: random.chance(BACKGROUND) })
 }
 
 const HOSTILE = [

@@ -40,7 +40,7 @@ export class Client {
   }
 
   /** Sends a path exactly as given. Never rejects: errors are part of the result. */
-  ask(path: string, options: Ask = {}): Promise<Answer> {
+  request(path: string, options: Ask = {}): Promise<Answer> {
     const from = performance.now()
     const chunks: Buffer[] = []
     let response: IncomingMessage | undefined

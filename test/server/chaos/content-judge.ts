@@ -40,7 +40,7 @@ export class ContentJudge {
       throw new Violation(`no acceptable edition of ${version.name} has all of ${digests.join(', ')}`)
     }
     // An archive that was served may not change: one of two different contents is wrong.
-    const pinned = this.#cacheModel.pinned(version, asArchive ? undefined : span.from)
+    const pinned = this.#cacheModel.getFrozenContent(version, asArchive ? undefined : span.from)
     if (pinned !== undefined && pinned !== fitting.content) {
       throw new Violation(`${version.name} is pinned to ${pinned.name}, and this is ${fitting.content.name}`)
     }

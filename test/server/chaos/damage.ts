@@ -23,47 +23,47 @@ export async function damage(chaos: Chaos): Promise<void> {
 }
 
 async function damageBlob(chaos: Chaos, version: TrueVersion): Promise<void> {
-  const { random, mirror, knowledge } = chaos
+  const { random, mirror, cacheModel } = chaos
   const platform = choosePlatform(chaos, version)
   const edition = random.pick(version.editions)
   const how = random.pick(['flip a bit', 'cut', 'empty', 'delete'] as const)
   const digest = edition.content.archives.get(platform)?.digest ?? ''
-  chaos.note(`damage the blob of ${version.name} ${platform}: ${how}${mirror.running ? '' : ' (mirror down)'}`)
+  chaos.log(`damage the blob of ${version.name} ${platform}: ${how}${mirror.running ? '' : ' (mirror down)'}`)
   const file = blobFile(mirror.dataDir, digest)
   if (!(await exists(file))) return
-  knowledge.loseBlob(digest)
+  cacheModel.loseBlob(digest)
   chaos.damagedDigests.add(digest)
   if (how === 'flip a bit') await flipBit(file, { keepTime: !mirror.running })
   else await damageFile(file, how)
 }
 
 async function damageRecord(chaos: Chaos, version: TrueVersion): Promise<void> {
-  const { random, mirror, knowledge } = chaos
+  const { random, mirror, cacheModel } = chaos
   const record = random.pick(['release', 'pin', 'archive'] as const)
   const platform = choosePlatform(chaos, version)
   const how = random.pick(['cut', 'empty', 'delete'] as const)
-  chaos.note(`damage the record of ${version.name}: ${record} ${record === 'archive' ? platform : ''}: ${how}`)
+  chaos.log(`damage the record of ${version.name}: ${record} ${record === 'archive' ? platform : ''}: ${how}`)
   const name = record === 'archive' ? join('archives', platform) : record
   const file = join(providerDirectory(mirror.dataDir, version), 'versions', version.version, `${name}.json`)
   if (!(await exists(file))) return
-  knowledge.loseRecord(version, record === 'archive' ? { archive: platform } : record, mirror.life)
+  cacheModel.loseRecord(version, record === 'archive' ? { archive: platform } : record, mirror.life)
   await damageFile(file, how)
 }
 
 async function damageTrust(chaos: Chaos, version: TrueVersion): Promise<void> {
-  const { mirror, knowledge } = chaos
-  chaos.note(`damage the record of trust in ${version.provider.name}`)
+  const { mirror, cacheModel } = chaos
+  chaos.log(`damage the record of trust in ${version.provider.name}`)
   const file = join(providerDirectory(mirror.dataDir, version), 'trust.json')
   if (!(await exists(file))) return
-  knowledge.loseTrust(version.provider, mirror.life)
+  cacheModel.loseTrust(version.provider, mirror.life)
   await damageFile(file, 'empty')
 }
 
 /** Damages the data that is safe to lose: version lists and discovery documents. */
 async function loseLists(chaos: Chaos): Promise<void> {
   const { mirror, random } = chaos
-  chaos.note('damage all lists')
-  chaos.knowledge.loseList()
+  chaos.log('damage all lists')
+  chaos.cacheModel.loseList()
   const directory = join(mirror.dataDir, 'metadata')
   const how = random.pick(['cut', 'empty', 'delete'] as const)
   for (const shard of await readdir(directory)) {

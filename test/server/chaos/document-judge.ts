@@ -22,9 +22,9 @@ export class DocumentJudge {
   readonly #contents: ContentJudge
   readonly #failures: FailureJudge
 
-  constructor(parts: { reasons: Reasons; knowledge: Knowledge; contents: ContentJudge; failures: FailureJudge }) {
+  constructor(parts: { reasons: Reasons; cacheModel: Knowledge; contents: ContentJudge; failures: FailureJudge }) {
     this.#allowed = parts.reasons
-    this.#cacheModel = parts.knowledge
+    this.#cacheModel = parts.cacheModel
     this.#contents = parts.contents
     this.#failures = parts.failures
   }
@@ -33,7 +33,7 @@ export class DocumentJudge {
    * Checks an index.json, and records which list the mirror has.
    * @throws Violation
    */
-  judgeIndex(request: Question, response: Answer, conditions: Circumstances): void {
+  checkIndex(request: Question, response: Answer, conditions: Circumstances): void {
     const { provider } = request
     const { versions } = parseObject(response)
     if (!isRecord(versions) || Object.values(versions).some((value) => !isEmptyRecord(value))) {
@@ -41,14 +41,14 @@ export class DocumentJudge {
     }
     assertNotForeign(request)
     this.#assertOutcome(request, response, conditions)
-    const seen = this.#allowed.listSeen(request, response)
+    const seen = this.#allowed.getListFetchSpans(request, response)
     for (const version of Object.keys(versions)) {
       const published = provider.versions.get(version)
       if (published === undefined) throw new Violation(`the origin never listed ${version}`)
       const listed = published.listed.some(({ from, to }) => seen.some((span) => from <= span.to && span.from <= to))
-      if (!listed && !this.#cacheModel.wasAsked(published))
+      if (!listed && !this.#cacheModel.wasRequested(published))
         throw new Violation(`${version} was not listed at that time`)
-      if (conditions.sealed && !conditions.disturbed && !this.#cacheModel.wasAsked(published))
+      if (conditions.sealed && !conditions.disturbed && !this.#cacheModel.wasRequested(published))
         throw new Violation(`${version} is not cached`)
     }
     const garbled = [response.span, ...seen].some((span) => this.#allowed.mayBeGarbled(request, span))
@@ -58,7 +58,7 @@ export class DocumentJudge {
       !garbled &&
       response.headers['terramirror-cache'] === 'miss'
     ) {
-      this.#cacheModel.noteList(provider, response.span.from)
+      this.#cacheModel.recordListServed(provider, response.span.from)
     }
     for (const published of provider.versions.values()) {
       if (published.version in versions) continue
@@ -74,7 +74,7 @@ export class DocumentJudge {
    * Checks a VERSION.json, and records what the mirror knows of the release.
    * @throws Violation
    */
-  judgeVersion(request: Question, response: Answer, conditions: Circumstances): void {
+  checkVersion(request: Question, response: Answer, conditions: Circumstances): void {
     const { version } = request
     const { archives } = parseObject(response)
     if (!isRecord(archives)) throw new Violation('VERSION.json is not { "archives": { … } }')
@@ -100,14 +100,14 @@ export class DocumentJudge {
         throw new Violation(`${platform} is cached, but listed with other hashes`)
     }
     const complete = !conditions.sealed && !conditions.disturbed && response.headers['terramirror-cache'] !== 'stale'
-    for (const platform of complete ? this.#allowed.platformsDue(request, response.span) : []) {
+    for (const platform of complete ? this.#allowed.getRequiredPlatforms(request, response.span) : []) {
       if (!hashes.has(platform)) throw new Violation(`${platform} is published, and left out`)
     }
     const signed = version.editions.some((edition) => edition.content === content && edition.signed)
     const unsigned = version.editions.some((edition) => edition.content === content && !edition.signed)
     const fresh = response.headers['terramirror-cache'] === 'miss' && !conditions.unwritable && !conditions.disturbed
-    if (signed && !unsigned && fresh) this.#cacheModel.noteSigned(version.provider, conditions.life)
-    if (fresh) this.#cacheModel.noteDocument(version, conditions.life)
+    if (signed && !unsigned && fresh) this.#cacheModel.recordSigned(version.provider, conditions.life)
+    if (fresh) this.#cacheModel.recordReleaseServed(version, conditions.life)
   }
 
   /** A stale response must have a cause. */

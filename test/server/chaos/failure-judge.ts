@@ -20,7 +20,7 @@ export class FailureJudge {
    * Checks an error status, and its body unless the request was HEAD.
    * @throws Violation
    */
-  judge(request: Question, response: Answer, conditions: Circumstances & { head: boolean }): void {
+  check(request: Question, response: Answer, conditions: Circumstances & { head: boolean }): void {
     if (!conditions.head) this.#checkBody(response)
     this.#checkStatus(request, response, conditions)
   }
@@ -66,7 +66,7 @@ export class FailureJudge {
     if (request.route === 'index' && !this.#allowed.mayLackList(request, span)) {
       throw new Violation('a list is cached, and could be served stale')
     }
-    if (!this.#allowed.failures(request, span, conditions).has(status))
+    if (!this.#allowed.getAllowedErrorStatuses(request, span, conditions).has(status))
       throw new Violation(`${status} without a reason`)
   }
 

@@ -28,26 +28,26 @@ export class Judge {
   readonly #metadata: DocumentJudge
   readonly #failures: FailureJudge
 
-  constructor({ world, knowledge, mirror }: { world: World; knowledge: Knowledge; mirror: ChaosMirror }) {
-    const reasons = new Reasons(world, knowledge)
-    const contents = new ContentJudge(knowledge)
+  constructor({ world, cacheModel, mirror }: { world: World; cacheModel: Knowledge; mirror: ChaosMirror }) {
+    const reasons = new Reasons(world, cacheModel)
+    const contents = new ContentJudge(cacheModel)
     this.#mirror = mirror
     this.#machine = world.machine
-    this.#failures = new FailureJudge(reasons, knowledge)
-    this.#archives = new ArchiveJudge(contents, knowledge)
-    this.#metadata = new DocumentJudge({ reasons, knowledge, contents, failures: this.#failures })
+    this.#failures = new FailureJudge(reasons, cacheModel)
+    this.#archives = new ArchiveJudge(contents, cacheModel)
+    this.#metadata = new DocumentJudge({ reasons, cacheModel, contents, failures: this.#failures })
   }
 
   /**
    * Checks a response, and updates the cache model from it.
    * @throws Violation
    */
-  judge(request: Question, response: Answer, head = false): void {
+  check(request: Question, response: Answer, head = false): void {
     const { route } = request
     const { status, span } = response
-    const conditions = this.#mirror.circumstances(span)
+    const conditions = this.#mirror.getConditions(span)
     if (response.left) {
-      if (route === 'archive') this.#archives.judgePart(request, response)
+      if (route === 'archive') this.#archives.checkAborted(request, response)
       return
     }
     if (response.trouble !== undefined) {
@@ -55,12 +55,12 @@ export class Judge {
       return
     }
     if (route !== 'archive') this.#assertInTime(span)
-    if (status === 304 || status === 416) this.#archives.judgeUnsent(request, response, head)
-    else if (status !== 200 && status !== 206) this.#failures.judge(request, response, { ...conditions, head })
-    else if (route === 'index') this.#metadata.judgeIndex(request, response, conditions)
-    else if (route === 'document') this.#metadata.judgeVersion(request, response, conditions)
-    else if (head) this.#archives.judgeHead(request, response)
-    else this.#archives.judgeWhole(request, response, conditions.life)
+    if (status === 304 || status === 416) this.#archives.checkWithoutBody(request, response, head)
+    else if (status !== 200 && status !== 206) this.#failures.check(request, response, { ...conditions, head })
+    else if (route === 'index') this.#metadata.checkIndex(request, response, conditions)
+    else if (route === 'document') this.#metadata.checkVersion(request, response, conditions)
+    else if (head) this.#archives.checkHead(request, response)
+    else this.#archives.checkComplete(request, response, conditions.life)
   }
 
   #assertInTime(span: Span): void {

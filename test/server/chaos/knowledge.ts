@@ -16,7 +16,7 @@ interface CachedArchive {
 
 interface KnownVersion {
   /** A client has requested one of its archives: the mirror may have cached some, and frozen the release. */
-  asked: boolean
+  requested: boolean
   readonly archives: Map<string, CachedArchive>
   pinned: Content | undefined
   pinnedSince: number
@@ -35,12 +35,12 @@ export class Knowledge {
   readonly #lists = new Map<string, number>()
 
   /** A client is about to request an archive. */
-  noteAsked(version: TrueVersion): void {
-    this.#of(version).asked = true
+  recordRequested(version: TrueVersion): void {
+    this.#of(version).requested = true
   }
 
   /** A client has received an archive, or a part of it, of that content from the mirror in its `life`. */
-  noteReceived(
+  recordReceived(
     version: TrueVersion,
     { platform, content, life }: { platform: string; content: Content; life: number },
   ) {
@@ -53,7 +53,7 @@ export class Knowledge {
     const intact = before !== undefined && !before.blobLost && lostIn === undefined
     const since = intact ? before.since : performance.now()
     const recordLostIn = stillLost ? lostIn : undefined
-    if (this.pinned(version) === undefined) {
+    if (this.getFrozenContent(version) === undefined) {
       known.pinned = content
       known.pinnedSince = performance.now()
       if (known.pinLostIn !== undefined && life > known.pinLostIn) known.pinLostIn = undefined
@@ -62,7 +62,7 @@ export class Knowledge {
   }
 
   /** A response showed a signed release, and the mirror was able to record it. */
-  noteSigned(provider: TrueProvider, life: number): void {
+  recordSigned(provider: TrueProvider, life: number): void {
     const lostIn = this.#trustLostIn.get(provider.name)
     if (this.#isTrusted(provider) || (lostIn !== undefined && life <= lostIn)) return
     const now = performance.now()
@@ -71,13 +71,13 @@ export class Knowledge {
   }
 
   /** A response showed the release again, from the origin or from its record. */
-  noteDocument(version: TrueVersion, life: number): void {
+  recordReleaseServed(version: TrueVersion, life: number): void {
     const known = this.#of(version)
     if (known.releaseLostIn !== undefined && life > known.releaseLostIn) known.releaseLostIn = undefined
   }
 
   /** A provider's version list was fetched after that time and served, and the mirror was able to store it. */
-  noteList({ name }: TrueProvider, time: number): void {
+  recordListServed({ name }: TrueProvider, time: number): void {
     this.#lists.set(name, time)
   }
 
@@ -93,12 +93,12 @@ export class Knowledge {
   }
 
   /** True if an archive of the version was ever requested. */
-  wasAsked(version: TrueVersion): boolean {
-    return this.#versions.get(version)?.asked === true
+  wasRequested(version: TrueVersion): boolean {
+    return this.#versions.get(version)?.requested === true
   }
 
   /** The content to which the version was frozen before that time, if a response proved it and no damage undid it. */
-  pinned(version: TrueVersion, before = Number.POSITIVE_INFINITY): Content | undefined {
+  getFrozenContent(version: TrueVersion, before = Number.POSITIVE_INFINITY): Content | undefined {
     const known = this.#versions.get(version)
     if (known === undefined || known.pinnedSince >= before) return undefined
     const proven = [...known.archives.values()].some(({ recordLostIn }) => recordLostIn === undefined)
@@ -180,7 +180,7 @@ export class Knowledge {
     const found = this.#versions.get(version)
     if (found !== undefined) return found
     const known: KnownVersion = {
-      asked: false,
+      requested: false,
       archives: new Map(),
       pinned: undefined,
       pinnedSince: Number.POSITIVE_INFINITY,

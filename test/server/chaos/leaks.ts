@@ -92,7 +92,7 @@ async function until(chaos: Chaos, complaint: string, condition: () => Promise<b
 
 /** The number of downloads and origin requests in flight, according to the mirror's metrics. */
 async function countRunning({ mirror }: Chaos): Promise<number> {
-  const text = (await mirror.ask('/metrics')).body.toString()
+  const text = (await mirror.request('/metrics')).body.toString()
   const gauges = text.matchAll(/^terramirror_(?:downloads|upstream_requests)_in_flight(?:\{.*\})? (\S+)$/gm)
   return [...gauges].reduce((sum, [, value]) => sum + Math.abs(Number(value)), 0)
 }

@@ -33,41 +33,41 @@ export class MirrorHistory {
   }
 
   /** Call this before the process is spawned. */
-  noteStart({ sealed }: { sealed: boolean }): void {
+  recordStarting({ sealed }: { sealed: boolean }): void {
     this.#lives.push({ sealed, from: performance.now() })
   }
 
   /** The process is up. */
-  async noteUp(): Promise<void> {
+  async recordUp(): Promise<void> {
     const death = this.#deaths.at(-1)
     if (death?.to === Number.POSITIVE_INFINITY) await endPeriod(death, () => undefined)
   }
 
   /** The process is about to be ended. */
-  async noteEnd(): Promise<void> {
+  async recordStopping(): Promise<void> {
     await beginPeriod(
       (period) => this.#deaths.push(period),
       () => undefined,
     )
   }
 
-  get diskTrouble(): DiskFault['kind'] | undefined {
+  get activeDiskFault(): DiskFault['kind'] | undefined {
     return this.#findActiveDiskFault()?.kind
   }
 
   /** Records a disk fault that `apply` starts. */
-  async beginDiskTrouble(kind: DiskFault['kind'], apply: () => Promise<unknown>): Promise<void> {
+  async beginDiskFault(kind: DiskFault['kind'], apply: () => Promise<unknown>): Promise<void> {
     await beginPeriod((period) => this.#diskFaults.push({ kind, period }), apply)
   }
 
   /** Ends the active disk fault, if any, by calling `apply`. */
-  async endDiskTrouble(apply: () => Promise<unknown>): Promise<void> {
+  async endDiskFault(apply: () => Promise<unknown>): Promise<void> {
     const active = this.#findActiveDiskFault()
     if (active !== undefined) await endPeriod(active.period, apply)
   }
 
   /** The state of the mirror during a request. */
-  circumstances(span: Span): Circumstances {
+  getConditions(span: Span): Circumstances {
     const wasAffectedBy = (kinds: readonly DiskFault['kind'][]): boolean =>
       this.#diskFaults.some(
         ({ kind, period }) => kinds.includes(kind) && touches({ from: period.from, to: period.to + SLACK_MS }, [span]),

@@ -30,12 +30,12 @@ export const MIRROR_STEPS: Readonly<Record<string, Step>> = {
 export async function advance(chaos: Chaos, byMs: number): Promise<void> {
   const { timeline } = chaos.world
   const aheadMs = Math.max(FARTHEST_BEHIND_MS, timeline.aheadMs + byMs)
-  chaos.note(`the clock moves by ${Math.round((aheadMs - timeline.aheadMs) / 1_000)} s`)
+  chaos.log(`the clock moves by ${Math.round((aheadMs - timeline.aheadMs) / 1_000)} s`)
   await timeline.set(aheadMs, () => chaos.mirror.setClock(aheadMs))
 }
 
 async function restart(chaos: Chaos): Promise<void> {
-  chaos.note(`restart in good order, ${chaos.pending} questions under way`)
+  chaos.log(`restart in good order, ${chaos.pending} questions under way`)
   await chaos.mirror.stop()
   await assertSoundFolder(chaos)
   await start(chaos)
@@ -43,14 +43,14 @@ async function restart(chaos: Chaos): Promise<void> {
 
 async function restartOverDamage(chaos: Chaos): Promise<void> {
   await chaos.drain()
-  chaos.note('restart, with damage in between')
+  chaos.log('restart, with damage in between')
   await chaos.mirror.stop()
   for (let count = chaos.random.int(1, 4); count > 0; count -= 1) await damage(chaos)
   await start(chaos)
 }
 
 async function kill(chaos: Chaos): Promise<void> {
-  chaos.note(`kill -9, ${chaos.pending} questions under way`)
+  chaos.log(`kill -9, ${chaos.pending} questions under way`)
   await chaos.mirror.kill()
   await start(chaos)
 }
@@ -58,10 +58,10 @@ async function kill(chaos: Chaos): Promise<void> {
 async function killDuringBurst(chaos: Chaos): Promise<void> {
   const { random, mirror } = chaos
   for (let count = random.int(3, 8); count > 0; count -= 1) {
-    await chaos.pose(chooseQuestion(chaos, random.pick(['document', 'archive'])), { background: true })
+    await chaos.requestAndCheck(chooseQuestion(chaos, random.pick(['document', 'archive'])), { background: true })
   }
   const afterMs = random.int(0, 80)
-  chaos.note(`kill -9 after ${afterMs} ms`)
+  chaos.log(`kill -9 after ${afterMs} ms`)
   await new Promise((resolve) => setTimeout(resolve, afterMs))
   await mirror.kill()
   await start(chaos)
@@ -76,12 +76,12 @@ async function breakDisk(chaos: Chaos): Promise<void> {
   const { random, mirror } = chaos
   const kind = random.weighted({ full: 60, unwritable: 20, unreadable: 20 })
   const bytesLeft = random.pick([0, 500, 5_000, 50_000, 500_000])
-  chaos.note(`the disk is ${kind}${kind === 'full' ? ` after ${bytesLeft} bytes` : ''}`)
+  chaos.log(`the disk is ${kind}${kind === 'full' ? ` after ${bytesLeft} bytes` : ''}`)
   await mirror.setDisk(kind === 'full' ? { kind, bytesLeft } : { kind })
 }
 
 async function repairDisk(chaos: Chaos): Promise<void> {
-  chaos.note('the disk works again')
+  chaos.log('the disk works again')
   await chaos.mirror.setDisk({ kind: 'none' })
 }
 
@@ -89,12 +89,12 @@ async function repairDisk(chaos: Chaos): Promise<void> {
 async function seal(chaos: Chaos): Promise<void> {
   const { mirror, world, random } = chaos
   await chaos.drain()
-  chaos.note('sealed for a while')
+  chaos.log('sealed for a while')
   await mirror.stop()
   const before = world.origin.connections
   await start(chaos, true)
   for (let count = random.int(10, 30); count > 0; count -= 1) {
-    await chaos.pose(chooseQuestion(chaos, random.pick(['index', 'document', 'archive'])))
+    await chaos.requestAndCheck(chooseQuestion(chaos, random.pick(['index', 'document', 'archive'])))
   }
   if (world.origin.connections !== before) chaos.fail('a sealed mirror has connected to an origin')
   await mirror.stop()

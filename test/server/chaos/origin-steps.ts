@@ -45,7 +45,7 @@ async function publish(chaos: Chaos): Promise<void> {
   const version = nextVersion(chaos, provider)
   const signing = chooseSigning(chaos, provider)
   const platforms = somePlatforms(chaos)
-  chaos.note(`publish ${version.name} for ${platforms} (${signing})`)
+  chaos.log(`publish ${version.name} for ${platforms} (${signing})`)
   const content = await chaos.world.createContent(version, PLATFORMS, chooseSize(chaos, provider))
   await chaos.world.publish(version, { content, platforms, signing })
 }
@@ -56,7 +56,7 @@ async function publishOtherBytes(chaos: Chaos): Promise<void> {
   if (version === undefined) return
   const signing = chooseSigning(chaos, version.provider)
   const platforms = chaos.random.chance(0.7) ? (version.current?.platforms ?? []) : somePlatforms(chaos)
-  chaos.note(`publish other bytes as ${version.name} for ${platforms} (${signing})`)
+  chaos.log(`publish other bytes as ${version.name} for ${platforms} (${signing})`)
   const content = await chaos.world.createContent(version, PLATFORMS, chooseSize(chaos, version.provider))
   await chaos.world.publish(version, { content, platforms, signing })
 }
@@ -66,7 +66,7 @@ async function signAgain(chaos: Chaos): Promise<void> {
   const { current } = version ?? {}
   if (version === undefined || current === undefined) return
   const signing = chooseSigning(chaos, version.provider)
-  chaos.note(`sign ${version.name} again (${signing})`)
+  chaos.log(`sign ${version.name} again (${signing})`)
   await chaos.world.publish(version, { ...current, signing })
 }
 
@@ -76,7 +76,7 @@ async function grow(chaos: Chaos): Promise<void> {
   const more = PLATFORMS.filter((platform) => current?.platforms.includes(platform) === false)
   if (version === undefined || current === undefined || more.length === 0) return
   const platforms = [...current.platforms, chaos.random.pick(more)]
-  chaos.note(`grow ${version.name} to ${platforms}`)
+  chaos.log(`grow ${version.name} to ${platforms}`)
   await chaos.world.publish(version, { content: current.content, platforms, signing: signingOf(current.signed) })
 }
 
@@ -85,20 +85,20 @@ async function shrink(chaos: Chaos): Promise<void> {
   const { current } = version ?? {}
   if (version === undefined || current === undefined || current.platforms.length < 2) return
   const platforms = current.platforms.slice(1)
-  chaos.note(`shrink ${version.name} to ${platforms}`)
+  chaos.log(`shrink ${version.name} to ${platforms}`)
   await chaos.world.publish(version, { content: current.content, platforms, signing: signingOf(current.signed) })
 }
 
 async function withdraw(chaos: Chaos): Promise<void> {
   const version = chooseVersion(chaos)
   if (version === undefined) return
-  chaos.note(`withdraw ${version.name}`)
+  chaos.log(`withdraw ${version.name}`)
   await chaos.world.withdraw(version)
 }
 
 async function withdrawProvider(chaos: Chaos): Promise<void> {
   const provider = choosePublished(chaos)
-  chaos.note(`withdraw ${provider.name}`)
+  chaos.log(`withdraw ${provider.name}`)
   await chaos.world.withdrawProvider(provider)
 }
 
@@ -111,27 +111,27 @@ async function publishAgain(chaos: Chaos): Promise<void> {
   const version = chaos.random.pick(withdrawn)
   const last = version.editions.at(-1)
   if (last === undefined) return
-  chaos.note(`publish ${version.name} again`)
+  chaos.log(`publish ${version.name} again`)
   await chaos.world.publish(version, { ...last, signing: signingOf(last.signed) })
 }
 
 async function addFault(chaos: Chaos, which: (recipe: Recipe) => boolean): Promise<void> {
   const { world, random } = chaos
-  if (world.troubles.count >= MAX_FAULTS) await world.troubles.clearOldest()
+  if (world.faults.count >= MAX_FAULTS) await world.faults.clearOldest()
   const recipe = pickRecipe(random, which)
   const scope = chooseScope(chaos, recipe)
-  chaos.note(`fault: ${recipe.name} for ${JSON.stringify(scope)}`)
+  chaos.log(`fault: ${recipe.name} for ${JSON.stringify(scope)}`)
   await world.addFault(recipe, scope)
 }
 
 async function clearFault(chaos: Chaos): Promise<void> {
-  chaos.note('the oldest fault ends')
-  await chaos.world.troubles.clearOldest()
+  chaos.log('the oldest fault ends')
+  await chaos.world.faults.clearOldest()
 }
 
 async function stopOrigin(chaos: Chaos): Promise<void> {
-  chaos.note('the origin stops')
-  await chaos.world.troubles.stopOrigin()
+  chaos.log('the origin stops')
+  await chaos.world.faults.stopOrigin()
 }
 
 /** A provider's expired metadata must still be served while the origin is down. */
@@ -140,15 +140,15 @@ async function outage(chaos: Chaos): Promise<void> {
   const provider = choosePublished(chaos)
   const index: Question = { route: 'index', provider, foreign: false, version: undefined, platform: undefined }
   await advance(chaos, OLD_MS)
-  await chaos.pose(index)
+  await chaos.requestAndCheck(index)
   const document = chooseFrom(chaos, 'document', provider)
-  await chaos.pose(document)
+  await chaos.requestAndCheck(document)
   await advance(chaos, OLD_MS)
   await stopOrigin(chaos)
-  await chaos.pose(index)
-  await chaos.pose(random.chance(0.5) ? document : chooseFrom(chaos, 'archive', provider))
-  chaos.note('the origin starts')
-  await world.troubles.startOrigin()
+  await chaos.requestAndCheck(index)
+  await chaos.requestAndCheck(random.chance(0.5) ? document : chooseFrom(chaos, 'archive', provider))
+  chaos.log('the origin starts')
+  await world.faults.startOrigin()
 }
 
 /** An expired "not found" must not be served while the origin is down. */
@@ -158,19 +158,19 @@ async function outageAfterAbsence(chaos: Chaos): Promise<void> {
   const provider = random.chance(0.5) ? choosePublished(chaos) : new TrueProvider(`${LENIENT_HOST}/ghost/never${step}`)
   const version = new TrueVersion(provider, `8.8.${step}`, `8.8.${step}`)
   const request: Question = { route: 'document', provider, foreign: false, version, platform: undefined }
-  const before = await chaos.pose(request)
+  const before = await chaos.requestAndCheck(request)
   await advance(chaos, OLD_MS)
   await stopOrigin(chaos)
-  const after = await chaos.pose(request)
+  const after = await chaos.requestAndCheck(request)
   if (before?.status === 200 && after?.status === 200)
     chaos.fail('an absence of long ago is told in an outage', request)
-  chaos.note('the origin starts')
-  await chaos.world.troubles.startOrigin()
+  chaos.log('the origin starts')
+  await chaos.world.faults.startOrigin()
 }
 
 async function startOrigin(chaos: Chaos): Promise<void> {
-  chaos.note('the origin starts')
-  await chaos.world.troubles.startOrigin()
+  chaos.log('the origin starts')
+  await chaos.world.faults.startOrigin()
 }
 
 function chooseScope(chaos: Chaos, recipe: Recipe): Scope & { kinds: readonly RequestKind[] } {

@@ -14,7 +14,7 @@ const BUSY_SLACK_MS = 9_000
 
 interface ActiveFault {
   readonly fault: Fault
-  readonly trouble: Trouble | undefined
+  readonly incident: Trouble | undefined
   readonly transient: boolean
 }
 
@@ -62,12 +62,12 @@ export class OriginTroubles {
       this.#all.push(incident)
     }
     await beginPeriod(record, () => {
-      this.#faults.push({ fault: this.#origin.fault(matcher, recipe.behaviour), trouble: incident, transient })
+      this.#faults.push({ fault: this.#origin.fault(matcher, recipe.behaviour), incident, transient })
     })
   }
 
   /** Records an incident that this class does not end. */
-  note(incident: Trouble): void {
+  record(incident: Trouble): void {
     this.#all.push(incident)
   }
 
@@ -98,17 +98,17 @@ export class OriginTroubles {
   }
 
   /** The incidents that may still affect requests in this scope during `span`. */
-  for(scope: Scope, span: Span): Trouble[] {
+  findAffecting(scope: Scope, span: Span): Trouble[] {
     const busy = this.#machine.busySpans().map((stretch) => toBusyIncident(stretch))
     return [...this.#all, ...busy].filter((incident) => {
       if (!reaches(incident, scope)) return false
       const { period, memoryMs = BELIEF_MS, slackMs = SLACK_MS } = incident
-      return touches({ from: period.from, to: period.to + slackMs }, this.#timeline.learnt(span, memoryMs))
+      return touches({ from: period.from, to: period.to + slackMs }, this.#timeline.getCacheWindows(span, memoryMs))
     })
   }
 
   /** The parts of the spans in which the origin could respond correctly to requests in this scope. */
-  answering(scope: Scope, spans: readonly Span[]): Span[] {
+  getAvailableSpans(scope: Scope, spans: readonly Span[]): Span[] {
     // The mirror may not have noticed a rate limit yet, so only requests that match it are certainly blocked.
     const blocking = this.#all.filter((incident) => incident.blocks === true && strikes(incident, scope))
     return without(
@@ -120,8 +120,8 @@ export class OriginTroubles {
   async #clear(which: (active: ActiveFault) => boolean): Promise<void> {
     for (const active of this.#faults.filter(which)) {
       this.#faults.splice(this.#faults.indexOf(active), 1)
-      if (active.trouble === undefined) active.fault.clear()
-      else await endPeriod(active.trouble.period, () => active.fault.clear())
+      if (active.incident === undefined) active.fault.clear()
+      else await endPeriod(active.incident.period, () => active.fault.clear())
     }
   }
 }

@@ -27,7 +27,7 @@ export class Reasons {
   }
 
   /** The error statuses that have a known cause, for an item that is not cached. */
-  failures(request: Question, span: Span, conditions: Circumstances): Set<number> {
+  getAllowedErrorStatuses(request: Question, span: Span, conditions: Circumstances): Set<number> {
     const { route, version } = request
     const allowed = new Set(this.#findIncidents(request, span).flatMap(({ statuses }) => statuses))
     if (span.to - span.from > GRACE_MS) allowed.add(504)
@@ -49,11 +49,12 @@ export class Reasons {
   /** True if the origin may have reported the item as missing, recently enough for that to be cached. */
   mayBeAbsent(request: Question, span: Span): boolean {
     const { route, provider, version, platform } = request
-    if (this.#findIncidents(request, span).some(({ tellsAbsence, garbles }) => tellsAbsence || garbles)) return true
+    if (this.#findIncidents(request, span).some(({ looksLikeNotFound, garbles }) => looksLikeNotFound || garbles))
+      return true
     if (provider.mayBeUnknown(this.#getAvailableWindows(request, span, BELIEF_MS))) return true
     if (route === 'index') return false
     const scope: Scope = { ...scopeOf(request), kinds: ['discovery', 'versions'] }
-    const refreshed = this.#world.troubles.for(scope, span).length === 0
+    const refreshed = this.#world.faults.findAffecting(scope, span).length === 0
     if (version === undefined) return true
     if (version.mayBeUnlisted(this.#getAvailableWindows(request, span, refreshed ? FORCED_MS : LIST_MS))) return true
     // While the list is unavailable, a 404 for every platform shows that a version was withdrawn.
@@ -67,7 +68,10 @@ export class Reasons {
     const since = this.#cacheModel.listedSince(provider)
     if (since >= span.from) return true
     const all = { from: since, to: span.to }
-    return provider.mayBeUnknown([all]) || this.#findIncidents(request, all).some(({ tellsAbsence }) => tellsAbsence)
+    return (
+      provider.mayBeUnknown([all]) ||
+      this.#findIncidents(request, all).some(({ looksLikeNotFound }) => looksLikeNotFound)
+    )
   }
 
   /** True if the mirror may have had to respond without confirmation from the origin. */
@@ -84,7 +88,7 @@ export class Reasons {
   }
 
   /** When the list behind an index may have been fetched. */
-  listSeen(request: Question, { headers, span }: Answer): Span[] {
+  getListFetchSpans(request: Question, { headers, span }: Answer): Span[] {
     switch (headers['terramirror-cache']) {
       case 'miss':
         return [span]
@@ -108,7 +112,7 @@ export class Reasons {
   }
 
   /** The platforms that VERSION.json must list, because no fault applies and the release never changed. */
-  platformsDue(request: Question, span: Span): string[] {
+  getRequiredPlatforms(request: Question, span: Span): string[] {
     const { version } = request
     if (version === undefined) return []
     const [edition, ...others] = version.editions
@@ -127,14 +131,14 @@ export class Reasons {
     kind: 'versions' | 'download' = 'versions',
   ): Span[] {
     const windows = this.#getCacheWindows(span, limitMs).map(({ from, to }) => ({ from: from - FLIGHT_MS, to }))
-    return this.#world.troubles.answering({ ...scopeOf(request), kinds: [kind] }, windows)
+    return this.#world.faults.getAvailableSpans({ ...scopeOf(request), kinds: [kind] }, windows)
   }
 
   #getCacheWindows(span: Span, limitMs: number): Span[] {
-    return this.#world.timeline.learnt(span, limitMs)
+    return this.#world.timeline.getCacheWindows(span, limitMs)
   }
 
   #findIncidents(request: Question, span: Span): Trouble[] {
-    return this.#world.troubles.for(scopeOf(request), span)
+    return this.#world.faults.findAffecting(scopeOf(request), span)
   }
 }

@@ -34,9 +34,9 @@ export interface RunReport {
   /** Steps by kind. */
   readonly kinds: Readonly<Record<string, number>>
   /** Response counts by route, status and cache outcome. */
-  readonly answers: Readonly<Record<string, number>>
+  readonly responseCounts: Readonly<Record<string, number>>
   readonly lives: number
-  readonly rests: readonly Rest[]
+  readonly idleSamples: readonly Rest[]
 }
 
 const STEPS: Readonly<Record<string, Step>> = { ...CLIENT_STEPS, ...ORIGIN_STEPS, ...MIRROR_STEPS }
@@ -52,8 +52,8 @@ export async function run(options: RunOptions): Promise<RunReport> {
   await using world = await World.create(seed)
   await using mirror = await ChaosMirror.create(world)
   const cacheModel = new Knowledge()
-  const checker = new Judge({ world, knowledge: cacheModel, mirror })
-  const chaos = new Chaos({ random: createRandom(seed), world, mirror, knowledge: cacheModel, judge: checker })
+  const checker = new Judge({ world, cacheModel, mirror })
+  const chaos = new Chaos({ random: createRandom(seed), world, mirror, cacheModel, checker })
   const kinds: Record<string, number> = {}
   const idleSamples: Rest[] = []
   try {
@@ -77,8 +77,8 @@ export async function run(options: RunOptions): Promise<RunReport> {
   const seconds = Math.round((span.to - span.from) / 1_000)
   const busySeconds = Math.round(world.machine.busyMs(span) / 1_000)
   const violation = chaos.violation === undefined ? undefined : describe(chaos, seed)
-  const { step, answers } = chaos
-  return { seed, steps: step, seconds, busySeconds, violation, kinds, answers, lives: mirror.life, rests: idleSamples }
+  const { step, responseCounts } = chaos
+  return { seed, steps: step, seconds, busySeconds, violation, kinds, responseCounts, lives: mirror.life, idleSamples }
 }
 
 /** @throws Error if the step times out */
@@ -95,9 +95,9 @@ async function withStepTimeout(step: Promise<void> | undefined, kind: string): P
 /** Clears all faults at the start of a calm phase. */
 async function calmDown(chaos: Chaos): Promise<void> {
   if (isStormy(chaos) || chaos.step % STEPS_PER_PHASE !== 1) return
-  chaos.note('calm')
-  await chaos.world.troubles.clearAll()
-  await chaos.world.troubles.startOrigin()
+  chaos.log('calm')
+  await chaos.world.faults.clearAll()
+  await chaos.world.faults.startOrigin()
   await chaos.mirror.setDisk({ kind: 'none' })
 }
 
@@ -118,7 +118,7 @@ async function checkWhenIdle(chaos: Chaos, earlier: readonly Rest[]): Promise<Re
 }
 
 function isOver(chaos: Chaos): boolean {
-  const [twin] = chaos.world.twins
+  const [twin] = chaos.world.duplicateDownloads
   if (twin !== undefined) chaos.fail(`two requests for one thing at a time: ${twin}`)
   return chaos.violation !== undefined || chaos.mirror.crash !== undefined
 }

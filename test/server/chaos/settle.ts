@@ -14,11 +14,11 @@ const OTHERS = 3
  * the origin, except for frozen and cached items.
  */
 export async function settle(chaos: Chaos): Promise<void> {
-  chaos.note('all troubles end; from here on the answers must become exact')
+  chaos.log('all troubles end; from here on the answers must become exact')
   await chaos.drain()
   await chaos.mirror.setDisk({ kind: 'none' })
-  await chaos.world.troubles.clearAll()
-  await chaos.world.troubles.startOrigin()
+  await chaos.world.faults.clearAll()
+  await chaos.world.faults.startOrigin()
   await advance(chaos, 11 * MINUTE_MS)
   for (const provider of chaos.world.providers) {
     await settleIndex(chaos, provider)
@@ -31,7 +31,7 @@ async function settleIndex(chaos: Chaos, provider: TrueProvider): Promise<void> 
   const all = [...provider.versions.values()]
   const listed = all.filter((version) => version.current !== undefined)
   const must = all.filter((version) => listed.includes(version) || recordedNow(chaos, version) > 0)
-  const may = all.filter((version) => must.includes(version) || chaos.knowledge.wasAsked(version))
+  const may = all.filter((version) => must.includes(version) || chaos.cacheModel.wasRequested(version))
   const known = provider.known.at(-1)?.to === Number.POSITIVE_INFINITY
   await pollUntil(chaos, request, (status, body, outcome) => {
     if (known && outcome === 'stale') return false
@@ -79,7 +79,7 @@ async function pollUntil(
 ): Promise<void> {
   const seen: string[] = []
   for (let tries = 0; tries < MAX_TRIES && chaos.violation === undefined; tries += 1) {
-    const response = await chaos.pose(request)
+    const response = await chaos.requestAndCheck(request)
     if (response === undefined) return
     const isJson = response.headers['content-type'] === 'application/json'
     const outcome = String(response.headers['terramirror-cache'])
@@ -96,11 +96,11 @@ async function pollUntil(
   )
 }
 
-function mayBeFrozenToOtherContent({ knowledge }: Chaos, version: TrueVersion): boolean {
+function mayBeFrozenToOtherContent({ cacheModel }: Chaos, version: TrueVersion): boolean {
   const contents = new Set<Content>(version.editions.map(({ content }) => content))
-  const pinned = knowledge.pinned(version)
+  const pinned = cacheModel.getFrozenContent(version)
   if (pinned !== undefined && !shrank(version)) return pinned !== version.current?.content
-  return (contents.size > 1 || shrank(version)) && knowledge.wasAsked(version)
+  return (contents.size > 1 || shrank(version)) && cacheModel.wasRequested(version)
 }
 
 /** A release that lost a file is a changed release. */
@@ -112,8 +112,8 @@ function served({ platforms, refusedPlatforms }: Edition): string[] {
   return platforms.filter((platform) => !refusedPlatforms.includes(platform))
 }
 
-function recordedNow({ knowledge }: Chaos, version: TrueVersion): number {
-  return knowledge.recorded(version, performance.now()).size
+function recordedNow({ cacheModel }: Chaos, version: TrueVersion): number {
+  return cacheModel.recorded(version, performance.now()).size
 }
 
 function chooseVersions({ random }: Chaos, { versions }: TrueProvider): TrueVersion[] {

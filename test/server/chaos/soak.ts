@@ -89,12 +89,12 @@ function endsLife(kind: string): boolean {
 }
 
 function printReport(report: RunReport): void {
-  const { seed, seconds, busySeconds, lives, rests, violation } = report
+  const { seed, seconds, busySeconds, lives, idleSamples, violation } = report
   steps += report.steps
   for (const [kind, count] of Object.entries(report.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count
-  for (const [response, count] of Object.entries(report.answers))
+  for (const [response, count] of Object.entries(report.responseCounts))
     responseCounts[response] = (responseCounts[response] ?? 0) + count
-  const last = rests.at(-1)
+  const last = idleSamples.at(-1)
   const memory = last === undefined ? '' : `, at rest ${last.heapMB} MB heap and ${last.descriptors} descriptors`
   const result = violation === undefined ? 'no violation' : 'VIOLATION'
   console.log(

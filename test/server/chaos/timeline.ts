@@ -80,7 +80,7 @@ export class Timeline {
    * The times at which the mirror may have fetched data that it still uses during `span`, including `span` itself. Data
    * is cached for `limitMs` by the mirror's clock, and expires if that clock puts it in the future.
    */
-  learnt(span: Span, limitMs: number): Span[] {
+  getCacheWindows(span: Span, limitMs: number): Span[] {
     const spans = [span]
     for (const now of this.#settings) {
       const until = Math.min(now.to, span.to)

@@ -19,13 +19,13 @@ export interface Effect {
   /** The statuses that the mirror may return. */
   readonly statuses: readonly number[]
   /** The fault cannot be distinguished from a real "not found". */
-  readonly tellsAbsence?: true
+  readonly looksLikeNotFound?: true
   /** The list may come in with entries missing. */
   readonly garbles?: true
   /** While it lasts, no request in its scope gets a correct response. */
   readonly blocks?: true
   /** It pauses all requests to the host. */
-  readonly limits?: true
+  readonly isRateLimit?: true
   /** How long the mirror may cache its effect, by the mirror's clock. Default `NEGATIVE_CACHE_TTL_MS`. */
   readonly memoryMs?: number
   /** How long affected requests may continue after the fault has ended. */
@@ -60,12 +60,12 @@ const rejection = (): Effect => ({ statuses: [502] })
 function notFound(kind: RequestKind): Effect {
   return kind === 'sums' || kind === 'signature' || kind === 'archive'
     ? rejection()
-    : { statuses: [502, 504], tellsAbsence: true }
+    : { statuses: [502, 504], looksLikeNotFound: true }
 }
 
 /** The mirror sends no request during the pause, and remembers its failures for a while. */
 function rateLimit(pauseMs: number): () => Effect {
-  return () => ({ statuses: [503], limits: true, blocks: true, memoryMs: pauseMs + 30_000 })
+  return () => ({ statuses: [503], isRateLimit: true, blocks: true, memoryMs: pauseMs + 30_000 })
 }
 
 function garbled(kind: RequestKind): Effect {
@@ -152,7 +152,7 @@ export function pickRecipe(random: Random, which: (recipe: Recipe) => boolean): 
 
 /** A rate limit affects all requests to its host, even those outside its scope. */
 export function reaches(fault: Scope & Effect, scope: Scope): boolean {
-  return fault.limits === true ? sameHost(fault, scope) : strikes(fault, scope)
+  return fault.isRateLimit === true ? sameHost(fault, scope) : strikes(fault, scope)
 }
 
 export function strikes(fault: Scope, scope: Scope): boolean {

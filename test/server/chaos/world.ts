@@ -26,7 +26,7 @@ export class World implements AsyncDisposable {
   readonly timeline = new Timeline()
   readonly origin: TestOrigin
   readonly machine = new MachineWatch()
-  readonly troubles: OriginTroubles
+  readonly faults: OriginTroubles
   readonly #seed: number
   readonly #signers: Signers
   readonly #providers = new Map<string, TrueProvider>()
@@ -37,7 +37,7 @@ export class World implements AsyncDisposable {
     this.#seed = seed
     this.origin = origin
     this.#signers = signers
-    this.troubles = new OriginTroubles({ origin, timeline: this.timeline, machine: this.machine })
+    this.faults = new OriginTroubles({ origin, timeline: this.timeline, machine: this.machine })
     this.#duplicates = new TwinWatch(origin, this.machine)
   }
 
@@ -54,7 +54,7 @@ export class World implements AsyncDisposable {
   }
 
   /** Archives that were requested twice concurrently. */
-  get twins(): readonly string[] {
+  get duplicateDownloads(): readonly string[] {
     return this.#duplicates.found
   }
 
@@ -125,7 +125,7 @@ export class World implements AsyncDisposable {
 
   /** Injects a fault for the requests in a scope. */
   async addFault(recipe: Recipe, scope: Scope & { kinds: readonly RequestKind[] }): Promise<void> {
-    await this.troubles.add(recipe, scope)
+    await this.faults.add(recipe, scope)
     this.#duplicates.renew()
   }
 
@@ -151,7 +151,7 @@ export class World implements AsyncDisposable {
     const scope = { kinds, host: provider.host, provider: provider.name, version: spelling }
     const end = Number.POSITIVE_INFINITY
     const period = { from: performance.now(), certainFrom: end, certainTo: end, to: end }
-    this.troubles.note({ ...scope, name: 'a change of the release', statuses: [502], period })
+    this.faults.record({ ...scope, name: 'a change of the release', statuses: [502], period })
     await endPeriod(ended.period, change)
     period.to = performance.now()
   }

@@ -238,7 +238,7 @@ export function blobStoreSuite(name: string, create: () => Promise<BlobStoreUnde
       const { digest } = await store.put(bytes)
       await using first = await store.open(digest)
       await using second = await store.open(digest)
-      await store.setAside(digest)
+      await store.quarantine(digest)
       await store.put(bytes)
       await using replacement = await store.open(digest)
       expect(second?.fileId).toBe(first?.fileId)
@@ -262,7 +262,7 @@ export function blobStoreSuite(name: string, create: () => Promise<BlobStoreUnde
         expect(await subject.store.read(digest)).toBeUndefined()
         expect(await subject.store.localFile(digest)).toBeUndefined()
         await subject.store.delete(digest)
-        await subject.store.setAside(digest)
+        await subject.store.quarantine(digest)
       }
     })
 
@@ -270,7 +270,7 @@ export function blobStoreSuite(name: string, create: () => Promise<BlobStoreUnde
       await using subject = await create()
       const { digest } = await subject.store.put(Buffer.from('bad'))
       for (let round = 0; round < 2; round += 1) {
-        await subject.store.setAside(digest)
+        await subject.store.quarantine(digest)
         expect(await subject.store.stat(digest)).toBeUndefined()
         expect(await listed(subject.store)).toEqual([])
         await subject.store.put(Buffer.from('bad'))

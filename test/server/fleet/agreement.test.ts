@@ -63,7 +63,7 @@ describe('state shared with a new replica', () => {
   })
 
   test('all replicas serve the current and previous archives of a module that follows a branch', async () => {
-    await using source = await GitRepository.make()
+    await using source = await GitRepository.create()
     await using fleet = await openFleet()
     const [eager, lazy] = [await fleet.start({ config: { freshness: { versions: '0' } } }), await fleet.start()]
     fleet.origin.serveGit('acme/net', { path: source.path })
@@ -79,7 +79,7 @@ describe('state shared with a new replica', () => {
     await expect.poll(() => locate(eager)).not.toEqual(before)
     const after = await locate(eager)
     for (const replica of [lazy, await fleet.start()]) {
-      for (const { path, digest } of [after, before]) expect(outcomeOf(await replica.ask(path))).toBe(digest)
+      for (const { path, digest } of [after, before]) expect(outcomeOf(await replica.request(path))).toBe(digest)
     }
   })
 })

@@ -61,7 +61,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     exporter = await startMirror(stage.options())
     for (const { kind, item, use } of KINDS) {
       await use(exporter)
-      await run(exporter, 'export', join(exporter.folder, `${kind}.tar`), item)
+      await run(exporter, 'export', join(exporter.directory, `${kind}.tar`), item)
     }
   })
   afterAll(async () => {
@@ -70,7 +70,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
   })
 
   describe.each(KINDS)('races with a $kind purge', ({ kind, purge, use }) => {
-    const importAt = (mirror: TestMirror) => run(mirror, 'import', join(exporter.folder, `${kind}.tar`))
+    const importAt = (mirror: TestMirror) => run(mirror, 'import', join(exporter.directory, `${kind}.tar`))
     const purgeAt = (mirror: TestMirror) => operate(mirror, `DELETE ${purge}`)
 
     test('an item imported at another replica during its purge ends up in the bucket under its usual name', async () => {
@@ -140,7 +140,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
   test('a purge does not lose the archive of a concurrent import that has yet to write its record', async () => {
     await using fleet = await openFleet()
     const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
-    const file = join(exporter.folder, 'module.tar')
+    const file = join(exporter.directory, 'module.tar')
     await run(cleaner, 'import', file)
     const announcement = hold(cleaner, /^PUT deletions/)
     const purging = operate(cleaner, `DELETE /modules/${HOST}/${NET}`)
@@ -177,7 +177,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     const outage = hold(late, /./)
     const waiting = download(late, '1.0.0')
     // The client is sent on to the archive, while the fetch continues in the background.
-    expect((await late.ask(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
+    expect((await late.request(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
     await expect.poll(() => late.link.requests).toContainEqual(expect.stringMatching(/^GET releases/))
     // Replicas know the clock of the bucket only to a second.
     await sleep(2_100)
@@ -197,7 +197,7 @@ test('a replica allows no direct download of a module that only another replica 
   publishNet(fleet.origin, '1.0.0')
   const [first, second] = [await fleet.start({ shared: NO_POLLING }), await fleet.start({ shared: NO_POLLING })]
   const isAllowed = async () =>
-    (await second.ask(`/v1/client/direct?address=${HOST}/${NET}&version=1.0.0`)).json().allowed
+    (await second.request(`/v1/client/direct?address=${HOST}/${NET}&version=1.0.0`)).json().allowed
   expect(await isAllowed()).toBe(true)
   await fetchModule(first, NET, '1.0.0')
   expect(await isAllowed()).toBe(false)

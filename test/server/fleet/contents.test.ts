@@ -96,7 +96,7 @@ describe('a replica that has nothing cached', () => {
     publishNet(fleet.origin, '1.0.0')
     const files = await fetchModule(holder, NET, '1.0.0')
     fleet.origin.fault({}, { status: 503 })
-    const file = join(empty.folder, 'fleet.tar')
+    const file = join(empty.directory, 'fleet.tar')
     expect((await run(empty, 'export', file, '--replica')).stderr).toContain('nothing is cached')
     expect((await run(empty, 'export', '-', '--since', '2999-01-01')).stderr).toContain('nothing that is cached')
     expect((await run(empty, 'export', `${file}.one`, WIDGET)).stdout).toContain('exported 1 item')
@@ -184,7 +184,7 @@ describe('bucket cleanup', () => {
       ]
       publishNet(fleet.origin, '1.0.0')
       await (kind === 'module' ? fetchModule(first, NET, '1.0.0') : cacheWidget(fleet, first, '1.0.0'))
-      const file = join(first.folder, 'fleet.tar')
+      const file = join(first.directory, 'fleet.tar')
       await run(first, 'export', file)
       first.link.fault = () => 'reset'
       for (const name of await fleet.objects(kind === 'module' ? 'modules/' : 'releases/'))

@@ -50,7 +50,7 @@ export function describeFetching(
       // Each replica has its own origin's metadata before the race begins.
       for (const version of versions(race.providers))
         await expect.poll(() => atAll((replica) => statedDigest(replica, version))).toEqual([DIGEST, DIGEST])
-      const pace = { atOnce: 8, signal: new AbortController().signal }
+      const pace = { concurrency: 8, signal: new AbortController().signal }
       await each(versions(race.providers), pace, async (version) => {
         const archives = await atAll((replica) => download(replica, version))
         expect(archives).toEqual([DIGEST])
@@ -60,7 +60,7 @@ export function describeFetching(
         const paths = await atAll(
           async (replica) => locationOf(await askModule(replica, NET, version), NET, version).path,
         )
-        const digests = await atAll(async (replica) => outcomeOf(await replica.ask(paths[0] ?? '')))
+        const digests = await atAll(async (replica) => outcomeOf(await replica.request(paths[0] ?? '')))
         expect(paths).toHaveLength(1)
         expect(digests).toEqual([paths[0]?.split('/').at(-2)])
       }

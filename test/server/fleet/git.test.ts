@@ -49,8 +49,8 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await clone(holder)
     const listed = async () => (await askAdmin(empty, '/repositories?scope=fleet')).json.items
     await expect.poll(listed).toMatchObject([{ item: ITEM, releaseTags: 1 }])
-    expect((await operate(empty, 'export', `${empty.folder}/git.tar`, ITEM)).stdout).toContain('exported 1 item')
-    await run(holder, 'import', `${empty.folder}/git.tar`)
+    expect((await operate(empty, 'export', `${empty.directory}/git.tar`, ITEM)).stdout).toContain('exported 1 item')
+    await run(holder, 'import', `${empty.directory}/git.tar`)
     await fleet.start({ ...stage.options(), shared: { maxSize: '1B', syncEvery: '20ms' } })
     await expect.poll(() => fleet.objects('blobs/')).toEqual([])
     await expect.poll(listed).toEqual([])
@@ -61,9 +61,9 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     const purge = async (dryRun: boolean) =>
       (await askAdmin(empty, '/purge', { method: 'POST', body: { prefix: ITEM, dryRun } })).json
     await run(holder, 'warm', ITEM)
-    await run(holder, 'export', `${holder.folder}/git.tar`)
+    await run(holder, 'export', `${holder.directory}/git.tar`)
     const [before] = (await purge(true)).items
-    await run(holder, 'import', `${holder.folder}/git.tar`)
+    await run(holder, 'import', `${holder.directory}/git.tar`)
     const [after] = (await purge(true)).items
     expect(Date.parse(after.unusedSince)).toBeGreaterThan(Date.parse(before.unusedSince))
     expect((await purge(false)).removed).toEqual([ITEM])
@@ -96,8 +96,8 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     const fresh = await start(SEALED)
     expect(await clone(fresh, `terramirror-kept/${commit}`)).toBe('# fix')
     await using elsewhere = await stage.start(SEALED)
-    await run(fresh, 'export', `${fresh.folder}/infra.tar`, '--pins', 'infra', '--strict')
-    await run(elsewhere, 'import', `${fresh.folder}/infra.tar`)
+    await run(fresh, 'export', `${fresh.directory}/infra.tar`, '--pins', 'infra', '--strict')
+    await run(elsewhere, 'import', `${fresh.directory}/infra.tar`)
     expect(await clone(elsewhere, 'fix')).toBe('# fix')
   })
 

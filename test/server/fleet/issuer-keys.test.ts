@@ -10,7 +10,7 @@ test('a new replica accepts a JWT while its issuer is down', async () => {
   const { origin } = fleet
   const asJob = { headers: { authorization: `Bearer ${new IssuerKey().publishAt(origin).jwt()}` } }
   const config = { auth: { identities: [identityEntry(origin)] }, policies: { red: {} }, upstream: { retries: 0 } }
-  const queryNewReplica = async () => (await (await fleet.start({ config })).ask('/v1/client', asJob)).status
+  const queryNewReplica = async () => (await (await fleet.start({ config })).request('/v1/client', asJob)).status
   expect(await queryNewReplica()).toBe(200)
   await expect.poll(() => fleet.objects('issuers/')).toHaveLength(1)
   origin.fault({ host: ISSUER_HOST }, { status: 503 })

@@ -14,7 +14,7 @@ export async function startStuckJob(fleet: TestFleet, owner: TestMirror): Promis
   const stuck = fleet.origin.fault({ kind: 'archive', after: 2 }, { hang: true })
   const providers = versions(6).map((version) => ({ source: `${HOST}/${WIDGET}`, version }))
   const { id } = await operate(owner, 'POST /warm', { providers, platforms: [LINUX] })
-  await expect.poll(() => stuck.struck, { timeout: 90_000 }).toBe(4)
+  await expect.poll(() => stuck.hitCount, { timeout: 90_000 }).toBe(4)
   await expect.poll(async () => (await fleet.read(`jobs/${id}.json`)).match(/"outcome":"done"/g)?.length).toBe(2)
   fleet.origin.reset()
   return id
@@ -52,8 +52,8 @@ export function describeJobs(openFleet: () => Promise<TestFleet>): void {
           providers: [{ source: `${HOST}/${WIDGET}`, version }],
           platforms: [LINUX],
         })
-        await expect.poll(() => slow.struck).toBe(1)
-        expect([await download(second, version), slow.struck]).toEqual([digests[version], 1])
+        await expect.poll(() => slow.hitCount).toBe(1)
+        expect([await download(second, version), slow.hitCount]).toEqual([digests[version], 1])
         expect(await jobEnd(second, id)).toMatchObject({ outcomes: { done: 1 } })
         await operate(second, `DELETE /packages/${HOST}/${WIDGET}`)
         await expect.poll(() => cachedAt(first)).toEqual([])

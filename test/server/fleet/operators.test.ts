@@ -175,7 +175,7 @@ describe('jobs in a fleet', () => {
     const { id } = await operate(owner, 'POST /warm', {
       configuration: { 'main.tf': `# ${'x'.repeat(20_000)}\n${calling('1.0.0')}` },
     })
-    await expect.poll(() => stuck.struck).toBe(1)
+    await expect.poll(() => stuck.hitCount).toBe(1)
     await owner[Symbol.asyncDispose]()
     expect(await fleet.objects('journals/')).toHaveLength(1)
     expect(await jobEnd(await fleet.start(), id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 0 } })

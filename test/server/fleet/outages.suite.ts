@@ -31,8 +31,8 @@ export function describeOutages(openFleet: () => Promise<TestFleet>): void {
       expect(replica.link.requests.filter((request) => /releases|blobs/.test(request))).toEqual([])
       // A metadata request that waited for the bucket would miss its deadline and return 504.
       expect(await statedDigest(replica, '2.0.0')).toBe(cold)
-      expect([(await replica.index(WIDGET)).status, (await replica.ask('/readyz')).status]).toEqual([200, 200])
-      expect((await replica.ask(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
+      expect([(await replica.index(WIDGET)).status, (await replica.request('/readyz')).status]).toEqual([200, 200])
+      expect((await replica.request(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
       const waiting = Promise.all([download(replica, '2.0.0'), fetchModule(replica, NET, '1.0.0')])
       expect(await Promise.race([waiting, sleep(300, 'waits')])).toBe('waits')
       back.resolve(undefined)

@@ -58,7 +58,7 @@ export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
             () => true,
           ),
         )
-        await expect.poll(() => fetch.isHeld || Boolean(fetch.fault?.struck)).toBe(true)
+        await expect.poll(() => fetch.isHeld || Boolean(fetch.fault?.hitCount)).toBe(true)
       }
       origin.reset()
       const responses = fetches.map(({ version }) => Promise.all(others.map((replica) => download(replica, version))))
@@ -98,7 +98,7 @@ export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
           released += 2
           await expect.poll(() => installed.size, { timeout: 60_000 }).toBeGreaterThanOrEqual(released - 1)
           balancer.replicas = [...balancer.replicas.filter((each) => each !== replica), successor]
-          await expect.poll(() => balancer.unanswered(replica)).toBe(0)
+          await expect.poll(() => balancer.countPending(replica)).toBe(0)
           replica.child.kill('SIGTERM')
           expect(await once(replica.child, 'exit')).toEqual([0, null])
         }

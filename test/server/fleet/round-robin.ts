@@ -15,7 +15,7 @@ export interface RoundRobin extends AsyncDisposable {
   /** Awaited before each request is passed on. */
   beforeRequest: ((path: string) => Promise<void>) | undefined
   /** How many requests a replica has not begun to respond to. */
-  unanswered(replica: TestMirror): number
+  countPending(replica: TestMirror): number
 }
 
 /** Sends every single request to the next replica, and never repeats one. The caller disposes of it. */
@@ -41,7 +41,7 @@ export async function startRoundRobin(replicas: TestMirror[]): Promise<RoundRobi
     plainUrl,
     replicas,
     beforeRequest: undefined,
-    unanswered: (replica) => [...waiting.values()].filter((each) => each === replica).length,
+    countPending: (replica) => [...waiting.values()].filter((each) => each === replica).length,
     async [Symbol.asyncDispose]() {
       await proxy[Symbol.asyncDispose]()
       await server[Symbol.asyncDispose]()

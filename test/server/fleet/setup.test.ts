@@ -38,8 +38,8 @@ describe('replica startup', () => {
     { what: 'a missing CA file', options: { shared: { caFile: './none.pem' } }, says: 'shared.caFile' },
   ])('a replica fails to start with $what', async ({ options, says }) => {
     await using fleet = await openFleet()
-    const folder = join((await fleet.start()).folder, 'second')
-    await expect(fleet.start({ ...options, folder })).rejects.toThrow(says)
+    const directory = join((await fleet.start()).directory, 'second')
+    await expect(fleet.start({ ...options, directory })).rejects.toThrow(says)
   })
 
   test('a replica starts during a bucket outage, and checks the S3 server before writing a record', async () => {
@@ -54,11 +54,13 @@ describe('replica startup', () => {
 
   test('a replica trusts an HTTPS S3 server through shared.caFile, even for large uploads', async () => {
     await using fleet = await openFleet()
-    const { link, folder } = await fleet.start()
+    const { link, directory } = await fleet.start()
     await using proxy = await startTlsFront({ prefix: '', target: link.endpoint })
-    const [endpoint, caFile] = [proxy.url.replace('localhost', '127.0.0.1'), join(folder, 's3-ca.pem')]
+    const [endpoint, caFile] = [proxy.url.replace('localhost', '127.0.0.1'), join(directory, 's3-ca.pem')]
     await writeFile(caFile, proxy.caPem)
-    await expect(fleet.start({ shared: { endpoint }, folder: join(folder, 'second') })).rejects.toThrow('shared.caFile')
+    await expect(fleet.start({ shared: { endpoint }, directory: join(directory, 'second') })).rejects.toThrow(
+      'shared.caFile',
+    )
     await cacheWidget(fleet, await fleet.start({ shared: { endpoint, caFile } }), '1.0.0', { archiveBytes: 3_000_000 })
   })
 
@@ -90,9 +92,9 @@ describe('replica startup', () => {
 
 test('doctor names a missing S3 permission, and leaves no test objects in the bucket', async () => {
   await using fleet = await openFleet()
-  const { link, folder } = await fleet.start({ config: { mode: 'sealed' } })
+  const { link, directory } = await fleet.start({ config: { mode: 'sealed' } })
   const findBucket = async () =>
-    (await examine({ set: [], cwd: folder, env: {}, isOffline: false, providers: [] })).find(
+    (await examine({ set: [], cwd: directory, env: {}, isOffline: false, providers: [] })).find(
       ({ check }) => check === 'bucket',
     )
   expect([(await findBucket())?.verdict, await fleet.objects()]).toEqual(['ok', ['changes.json', 'format.json']])
@@ -122,20 +124,20 @@ test.each(['reusing its data directory and running verify', 'export and import']
     await using fleet = await openFleet()
     const config = { mode: 'sealed' }
     const other = await fleet.start({ config })
-    const [folder, file] = [join(other.folder, 'single'), join(other.folder, 'export.tar')]
+    const [directory, file] = [join(other.directory, 'single'), join(other.directory, 'export.tar')]
     const digest = await publishWidget(fleet.origin, '1.0.0')
     publishNet(fleet.origin, '1.0.0')
     {
       await using single = await startMirror({
         origin: fleet.origin,
-        folder,
+        directory,
         config: { listen: { port: 0, tls: 'off' } },
       })
       await Promise.all([download(single, '1.0.0'), fetchModule(single, NET, '1.0.0')])
       await run(single, 'export', file)
     }
     const result = way.includes('verify')
-      ? run(await fleet.start({ config, folder }), 'verify')
+      ? run(await fleet.start({ config, directory }), 'verify')
       : run(await fleet.start({ config }), 'import', file)
     expect(await result).toMatchObject({ code: 0 })
     expect([await download(other, '1.0.0'), await fetchModule(other, NET, '1.0.0')]).toEqual([

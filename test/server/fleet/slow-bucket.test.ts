@@ -36,7 +36,7 @@ async function cacheFirstVersion(replica: TestMirror): Promise<void> {
 
 /** The versions in the lists of all three protocols; for a failure, its status. */
 async function lists(replica: TestMirror): Promise<unknown[]> {
-  const responses = [replica.index(WIDGET), replica.ask(`${REGISTRY}/versions`), askModuleVersions(replica, NET)]
+  const responses = [replica.index(WIDGET), replica.request(`${REGISTRY}/versions`), askModuleVersions(replica, NET)]
   return (await Promise.all(responses)).map((response: Answer) =>
     response.status === 200 ? [...new Set(response.body.toString().match(/\d\.0\.0/g))] : response.status,
   )
@@ -87,7 +87,7 @@ describe('a slow or failing bucket', () => {
       await replica.archive(WIDGET, '1.0.0', LINUX),
       await replica.archive(WIDGET, '1.0.0', DARWIN),
       await replica.version(WIDGET, '2.0.0'),
-      await replica.ask(moduleDownloadPath(NET, '2.0.0')),
+      await replica.request(moduleDownloadPath(NET, '2.0.0')),
     ].map(({ status }) => status)
     expect(statuses).toEqual([200, 503, 503, 503])
   })
@@ -101,8 +101,8 @@ describe('a slow or failing bucket', () => {
     fleet.origin.fault({}, { status: 404 })
     const others = [
       await replica.version(WIDGET, '1.0.0'),
-      await replica.ask(`${REGISTRY}/1.0.0/download/linux/amd64`),
-      await replica.ask(moduleDownloadPath(NET, '1.0.0')),
+      await replica.request(`${REGISTRY}/1.0.0/download/linux/amd64`),
+      await replica.request(moduleDownloadPath(NET, '1.0.0')),
     ]
     expect([...(await lists(replica)), ...others.map(({ status }) => status)]).toEqual(Array(6).fill(503))
     replica.link.fault = undefined

@@ -37,7 +37,7 @@ export function describeTampering(openFleet: () => Promise<TestFleet>): void {
       expect([await download(first, '1.0.0'), await fetchModule(first, NET, '1.0.0')]).toEqual([digest, files])
       expect([await download(second, '1.0.0'), await download(second, '2.0.0')]).toEqual([INVALID, INVALID])
       await expect.poll(() => statedDigest(second, '1.0.0')).toBe(INVALID)
-      expect(outcomeOf(await second.ask(`/v1/modules/${HOST}/${NET}/1.0.0/archive/module.tar.gz`))).toBe(INVALID)
+      expect(outcomeOf(await second.request(`/v1/modules/${HOST}/${NET}/1.0.0/archive/module.tar.gz`))).toBe(INVALID)
       expect(Object.keys((await second.index(WIDGET)).json().versions)).toEqual(['1.0.0', '2.0.0'])
       expect(await second.metrics()).toMatch(/terramirror_bucket_rejections_total\{kind="record"\} [1-9]/)
 

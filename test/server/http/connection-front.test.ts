@@ -40,8 +40,8 @@ async function start(idleMs: number): Promise<void> {
   sockets = []
   const recorder = new RequestAccount({ log: recording.log, metrics })
   const responseCache = new HotDocuments(recorder)
-  fastPath = new ConnectionFront({ ...openToAll, documents: responseCache, idleMs })
-  const handle = createPublicListener(createApp(responseCache), { ...openToAll, account: recorder, front: fastPath })
+  fastPath = new ConnectionFront({ ...openToAll, responseCache, idleMs })
+  const handle = createPublicListener(createApp(responseCache), { ...openToAll, recorder, socketFastPath: fastPath })
   listener = await openListener({
     address: { host: '127.0.0.1', port: 0 },
     key: 'listen',
@@ -87,7 +87,7 @@ class Client {
   }
 
   /** The responses so far, with request ids, dates, header order and header case normalized. */
-  answers(): string[] {
+  responses(): string[] {
     return this.text
       .split(/(?=HTTP\/1\.1 )/)
       .filter(Boolean)
@@ -102,10 +102,10 @@ class Client {
       })
   }
 
-  async ask(text: string, total: number): Promise<string[]> {
+  async send(text: string, total: number): Promise<string[]> {
     this.socket.write(text, 'latin1')
-    await expect.poll(() => this.answers().filter(isWhole).length, { interval: 2 }).toBe(total)
-    return this.answers()
+    await expect.poll(() => this.responses().filter(isWhole).length, { interval: 2 }).toBe(total)
+    return this.responses()
   }
 }
 
@@ -116,7 +116,7 @@ function isWhole(response: string): boolean {
 
 /** Sends the request once, so that the fast path learns its bytes. Returns the app's response. */
 async function primeFastPath(): Promise<string> {
-  const [response = ''] = await new Client().ask(REQUEST, 1)
+  const [response = ''] = await new Client().send(REQUEST, 1)
   parsed = 0
   return response
 }
@@ -128,7 +128,7 @@ describe('a repeated request on the socket fast path', () => {
     onTestFinished(() => void vi.useRealTimers())
     const client = new Client()
     for (let total = 1; total <= 5; total++) {
-      await client.ask(REQUEST, total)
+      await client.send(REQUEST, total)
       vi.advanceTimersByTime(25_000)
     }
     expect(parsed).toBe(0)
@@ -139,7 +139,7 @@ describe('a repeated request on the socket fast path', () => {
     expect(fromApp).toContain('HTTP/1.1 200 OK\r\n')
     const client = new Client()
     for (let each = 1; each <= 3; each++) {
-      const responses = await client.ask(REQUEST, each)
+      const responses = await client.send(REQUEST, each)
       expect(responses.at(-1)).toBe(fromApp)
     }
     expect(parsed).toBe(0)
@@ -147,7 +147,7 @@ describe('a repeated request on the socket fast path', () => {
 
   it('is logged and counted in the metrics like any other request', async () => {
     await primeFastPath()
-    await new Client().ask(REQUEST, 1)
+    await new Client().send(REQUEST, 1)
     await expect.poll(() => lines.length).toBe(2)
     const [fromApp = {}, fromFastPath = {}] = lines
     expect(Object.keys(fromFastPath)).toEqual(Object.keys(fromApp))
@@ -160,14 +160,14 @@ describe('a repeated request on the socket fast path', () => {
   it('is passed to the app once the cached response is out of date', async () => {
     const fromApp = await primeFastPath()
     const client = new Client()
-    await client.ask(REQUEST, 1)
+    await client.send(REQUEST, 1)
     current = false
-    expect(await client.ask(REQUEST, 2)).toEqual([fromApp, fromApp])
+    expect(await client.send(REQUEST, 2)).toEqual([fromApp, fromApp])
     expect(parsed).toBe(1)
     current = true
-    expect(await client.ask(REQUEST, 3)).toEqual([fromApp, fromApp, fromApp])
+    expect(await client.send(REQUEST, 3)).toEqual([fromApp, fromApp, fromApp])
     parsed = 0
-    await new Client().ask(REQUEST, 1)
+    await new Client().send(REQUEST, 1)
     expect(parsed).toBe(0)
   })
 
@@ -175,9 +175,9 @@ describe('a repeated request on the socket fast path', () => {
     const fromApp = await primeFastPath()
     const etag = /^etag: (.*)$/m.exec(fromApp)?.[1]?.trim()
     const conditional = REQUEST.replace(HEADERS, `${HEADERS}If-None-Match: ${etag}\r\n`)
-    const [fromAppConditional = ''] = await new Client().ask(conditional, 1)
+    const [fromAppConditional = ''] = await new Client().send(conditional, 1)
     parsed = 0
-    const [fromFastPath] = await new Client().ask(conditional, 1)
+    const [fromFastPath] = await new Client().send(conditional, 1)
     expect([parsed, fromFastPath]).toEqual([0, fromAppConditional])
     expect(fromFastPath).toMatch(/^HTTP\/1\.1 304 Not Modified\r\n/)
   })
@@ -195,7 +195,7 @@ describe("the socket fast path's fallback to Node's HTTP server", () => {
         client.socket.setNoDelay(true)
         client.socket.write(REQUEST.slice(0, cut))
         await sleep(20)
-        expect(await client.ask(REQUEST.slice(cut), 1)).toEqual([fromApp])
+        expect(await client.send(REQUEST.slice(cut), 1)).toEqual([fromApp])
       }),
     )
   })
@@ -203,15 +203,15 @@ describe("the socket fast path's fallback to Node's HTTP server", () => {
   it('two pipelined requests and the start of a third are all parsed by Node', async () => {
     const fromApp = await primeFastPath()
     const client = new Client()
-    await client.ask(REQUEST + REQUEST + REQUEST.slice(0, 30), 2)
-    expect(await client.ask(REQUEST.slice(30), 3)).toEqual([fromApp, fromApp, fromApp])
+    await client.send(REQUEST + REQUEST + REQUEST.slice(0, 30), 2)
+    expect(await client.send(REQUEST.slice(30), 3)).toEqual([fromApp, fromApp, fromApp])
     expect(parsed).toBe(3)
   })
 
   it('a pair of pipelined requests is parsed by Node even when it is repeated', async () => {
     const fromApp = await primeFastPath()
     for (let each = 0; each < 2; each++)
-      expect(await new Client().ask(REQUEST + REQUEST, 2)).toEqual([fromApp, fromApp])
+      expect(await new Client().send(REQUEST + REQUEST, 2)).toEqual([fromApp, fromApp])
     expect(parsed).toBe(4)
   })
 
@@ -231,7 +231,7 @@ describe("the socket fast path's fallback to Node's HTTP server", () => {
       silent.socket.write(bytes.slice(0, 4), 'latin1')
       await sleep(50)
       expect(silent.text).toBe('')
-      const [response = ''] = await new Client().ask(REQUEST, 1)
+      const [response = ''] = await new Client().send(REQUEST, 1)
       expect(response).toMatch(/^HTTP\/1\.1 200 OK\r\n/)
     },
   )
@@ -318,7 +318,7 @@ describe('connections on the socket fast path', () => {
     await primeFastPath()
     const client = new Client()
     const closed = once(client.socket, 'close')
-    await client.ask(REQUEST, 1)
+    await client.send(REQUEST, 1)
     await closed
   })
 
@@ -327,7 +327,7 @@ describe('connections on the socket fast path', () => {
     const client = new Client({ allowHalfOpen: true })
     client.socket.end(REQUEST)
     await once(client.socket, 'end')
-    expect(client.answers()).toEqual([fromApp])
+    expect(client.responses()).toEqual([fromApp])
   })
 
   it('clients that reset their connections do not affect other clients', async () => {
@@ -338,13 +338,13 @@ describe('connections on the socket fast path', () => {
       await once(client.socket, 'connect')
       client.socket.resetAndDestroy()
     }
-    expect(await new Client().ask(REQUEST, 1)).toEqual([fromApp])
+    expect(await new Client().send(REQUEST, 1)).toEqual([fromApp])
   })
 
   it("an idle connection does not delay the server's shutdown", async () => {
     await primeFastPath()
     const client = new Client()
-    await client.ask(REQUEST, 1)
+    await client.send(REQUEST, 1)
     const closed = once(client.socket, 'close')
     await listener.close(60_000)
     await closed

@@ -57,9 +57,7 @@ beforeEach(async () => {
   const recorder = new RequestAccount({ log: recording.log, metrics })
   responseCache = new HotDocuments(recorder)
   const requestFastPath = createFrontPath(responseCache)
-  const server = createServer(
-    createPublicListener(createApp(), { ...openToAll, account: recorder, serveHot: requestFastPath }),
-  )
+  const server = createServer(createPublicListener(createApp(), { ...openToAll, recorder, requestFastPath }))
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   port = (server.address() as AddressInfo).port

@@ -4,8 +4,8 @@ import { TrustedProxies } from '../../../src/server/http/requests/trusted-proxie
 import { everything } from '../mirror/parts-fixture.ts'
 
 /** The parts of a listener that lets everybody see everything. */
-export const openToAll: Pick<PublicListenerParts, 'gate' | 'proxies' | 'findRefusal'> = {
+export const openToAll: Pick<PublicListenerParts, 'gate' | 'proxies' | 'findRejection'> = {
   gate: () => ({ anonymous: { fields: {}, view: everything } }),
   proxies: () => new TrustedProxies([]),
-  findRefusal: findPublicRefusal,
+  findRejection: findPublicRefusal,
 }

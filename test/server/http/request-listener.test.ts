@@ -58,7 +58,7 @@ beforeEach(async () => {
   const recording = recordingLog()
   lines = recording.lines
   const server = createServer(
-    createRequestListener(createApp(), { account: new RequestAccount({ log: recording.log, metrics }) }),
+    createRequestListener(createApp(), { recorder: new RequestAccount({ log: recording.log, metrics }) }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -114,9 +114,9 @@ describe.runIf(requires('terraform', clients.length > 0))(
       }
       await using second = await startMirror({ origin: NO_ORIGIN, config: { origins: { [HOST]: settings } } })
       await expect
-        .poll(async () => (await second.ask(`/v1/providers/${TOOL}/1.0.0/download/windows/amd64`)).status)
+        .poll(async () => (await second.request(`/v1/providers/${TOOL}/1.0.0/download/windows/amd64`)).status)
         .toBe(200)
-      await laptop.use(second)
+      await laptop.useMirror(second)
       const cwd = await laptop.project({ 'main.tf': requiring(TOOL) })
       expect(await laptop.exec([commandOf(client), 'init'], { cwd })).toMatchObject({ code: 0 })
       for (const zh of zipHashes) expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).toContain(zh)
@@ -162,7 +162,7 @@ describe.runIf(requires('terraform', clients.length > 0))(
         const config = { origins, mode: 'sealed' }
         await using own = await startMirror({ origin: NO_ORIGIN, config })
         await expect.poll(() => own.logText).toContain('the mirror signs the providers')
-        await laptop.use(own)
+        await laptop.useMirror(own)
         for (const command of shell.trim().split('\n')) {
           const [, , path = '', ...rest] = command
             .replace('tool', 'random')

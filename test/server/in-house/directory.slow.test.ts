@@ -32,7 +32,7 @@ const MODULES = 'modules/team/network/aws'
 const LINUX = 'linux_amd64'
 
 const download = async (mirror: TestMirror, version: string) =>
-  (await mirror.ask(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)).json()
+  (await mirror.request(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)).json()
 
 async function tarGzOf(files: Files): Promise<Buffer> {
   const entries = async function* () {
@@ -43,8 +43,8 @@ async function tarGzOf(files: Files): Promise<Buffer> {
   return gzipSync(Buffer.concat(await Array.fromAsync(packTar(entries()))))
 }
 
-async function doctor({ folder }: TestMirror): Promise<string> {
-  const findings = await examine({ set: [], cwd: folder, env: {}, isOffline: true, providers: [] })
+async function doctor({ directory }: TestMirror): Promise<string> {
+  const findings = await examine({ set: [], cwd: directory, env: {}, isOffline: true, providers: [] })
   const own = findings.filter(({ check }) => check === `origin ${HOST}`)
   return own.map(({ verdict, text, remedy }) => `${verdict}: ${text}. ${remedy}`).join('\n')
 }

@@ -102,17 +102,17 @@ export async function providerVersions(mirror: TestMirror, address = TOOL): Prom
 }
 
 export async function moduleVersions(mirror: TestMirror, address = NETWORK): Promise<string[]> {
-  const { modules } = (await mirror.ask(`/v1/modules/${address}/versions`)).json()
+  const { modules } = (await mirror.request(`/v1/modules/${address}/versions`)).json()
   return modules?.[0].versions.map(({ version }: { version: string }) => version) ?? []
 }
 
 /** The files that a client gets, with their text. */
 export async function moduleFiles(mirror: TestMirror, version: string): Promise<Record<string, string>> {
   const path = `/v1/modules/${NETWORK}/${version}/download`
-  const { headers, body } = await mirror.ask(path)
+  const { headers, body } = await mirror.request(path)
   const location = headers['x-terraform-get']
   if (typeof location !== 'string') throw new Error(body.toString())
-  const archive = await mirror.ask(new URL(location, `https://localhost${path}`).pathname)
+  const archive = await mirror.request(new URL(location, `https://localhost${path}`).pathname)
   const tar = (async function* () {
     yield gunzipSync(archive.body)
   })()

@@ -42,10 +42,10 @@ async function releases(files: Record<string, string>): Promise<string> {
 }
 
 const download = (mirror: TestMirror, version: string) =>
-  mirror.ask(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)
+  mirror.request(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)
 
 async function reports(mirror: TestMirror) {
-  const findings = await examine({ set: [], cwd: mirror.folder, env: {}, isOffline: true, providers: [] })
+  const findings = await examine({ set: [], cwd: mirror.directory, env: {}, isOffline: true, providers: [] })
   return {
     doctor: findings.filter(({ check, verdict }) => check === `origin ${HOST}` && verdict !== 'ok'),
     console: (await (await signIn(mirror, await readToken(mirror))).open('')).text,
@@ -128,7 +128,7 @@ test('a signature is backdated, for clients whose clock is behind', async () => 
   const root = await releases({ '.key': (await createKeyValidFor(0)).privateKey.armor() })
   await using mirror = await serve(root, { signingKeyFile: join(root, '.key') })
   const link = (await download(mirror, '2.0.0')).json().shasums_signature_url
-  const { body } = await mirror.ask(
+  const { body } = await mirror.request(
     new URL(link, `${mirror.url}v1/providers/${TOOL}/2.0.0/download/linux/amd64`).pathname,
   )
   expect(await signedAt(body)).toBeLessThan(Date.now() - 3_000_000)

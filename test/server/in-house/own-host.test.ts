@@ -45,7 +45,7 @@ afterAll(async () => {
 })
 
 async function discover(at: TestMirror, headers: Record<string, string>): Promise<string> {
-  const services = (await at.ask('/.well-known/terraform.json', { headers })).json()
+  const services = (await at.request('/.well-known/terraform.json', { headers })).json()
   return decodeURIComponent(services['modules.v1'].split('/').at(-2))
 }
 
@@ -65,7 +65,7 @@ test.each([
   async (_, headers, expected) => {
     expect(await discover(mirror, headers)).toBe(expected)
     for (const path of ['/v1/modules/acme/net/aws/versions', '/v1/providers/acme/widget/versions']) {
-      const body = (await mirror.ask(path, { headers })).body.toString()
+      const body = (await mirror.request(path, { headers })).body.toString()
       expect([body.includes('0.1.0'), body.includes('1.1.0')]).toEqual([expected === HOST, expected === PUBLIC])
     }
   },
@@ -73,8 +73,8 @@ test.each([
 
 test('a missing in-house address returns 404 instead of falling back to the public registry', async () => {
   for (const path of ['/v1/modules/blue/net/aws/versions', '/v1/providers/blue/widget/versions']) {
-    expect((await mirror.ask(path)).status).toBe(200)
-    expect((await mirror.ask(path, { headers: { host: HOST } })).status).toBe(404)
+    expect((await mirror.request(path)).status).toBe(200)
+    expect((await mirror.request(path, { headers: { host: HOST } })).status).toBe(404)
   }
 })
 

@@ -347,7 +347,7 @@ describe('publishing in a fleet', () => {
   const openFleet = useEngine('memory')
   const config = { mode: 'sealed', origins: { [HOST]: { filesystem: './none' } } }
   const keysAt = async (mirror: TestMirror, version: string) =>
-    (await mirror.ask(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)).json().signing_keys
+    (await mirror.request(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)).json().signing_keys
 
   test('replicas share published versions and one signing key, and a purge deletes neither', async () => {
     await using fleet = await openFleet()
@@ -397,7 +397,7 @@ describe('publishing in a fleet', () => {
       request.startsWith('LIST published/providers') ? sleep(1_600, undefined) : undefined
     expect(await providerVersions(second)).toEqual(['1.0.0', '2.0.0'])
     second.link.fault = () => 503
-    expect((await second.ask(`/v1/modules/${NETWORK}/versions`)).status).toBe(503)
+    expect((await second.request(`/v1/modules/${NETWORK}/versions`)).status).toBe(503)
   })
 
   test('does not serve a published file that was altered in the bucket', async () => {

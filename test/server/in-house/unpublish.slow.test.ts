@@ -66,7 +66,7 @@ test('unpublish deletes every copy of a module, and reserves its version number 
   await write(root, { 'modules/Team/network/aws/v1.1.0.zip': zipOf(files) })
   await expect.poll(() => moduleFiles(mirror, '1.1.0'), SOON).toHaveProperty(['key.pem'])
   const otherSpelling = `/v1/modules/${HOST}/Team/Network/aws/1.1.0/download`
-  expect((await mirror.ask(otherSpelling)).headers).toHaveProperty('x-terraform-get')
+  expect((await mirror.request(otherSpelling)).headers).toHaveProperty('x-terraform-get')
   const { digest } = (await askAdmin(mirror, '/modules')).json.items[0]
   await write(mirror.dataDir, { [`quarantine/${digest}`]: randomBytes(300_000) })
   await askAdmin(mirror, '/pins/production', { method: 'PUT', body: { items: [NETWORK] } })
@@ -86,7 +86,7 @@ test('unpublish deletes every copy of a module, and reserves its version number 
   expect(await operate(mirror, 'unpublish', NETWORK, '1.1.0', '--yes')).toMatch(/^0 .*Unpublished/s)
   expect(await largeFilesIn(root, mirror.dataDir)).toEqual([])
   expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
-  expect((await mirror.ask(otherSpelling)).status).toBe(404)
+  expect((await mirror.request(otherSpelling)).status).toBe(404)
   expect(await operate(mirror, 'list', '--modules')).not.toContain('1.1.0')
   const audit = await readFile(join(mirror.dataDir, 'state/journals/audit.ndjson'), 'utf8')
   expect(audit).toContain(`"action":"unpublish","target":"${NETWORK} 1.1.0","result":"done"`)

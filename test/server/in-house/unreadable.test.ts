@@ -52,7 +52,7 @@ test('an unreadable version stays listed and returns 502, so clients do not inst
     `/providers/${TOOL}/1.1.0.json`,
     `/v1/providers/${TOOL}/1.2.0/download/linux/amd64`,
   ]) {
-    const { status, body } = await mirror.ask(path)
+    const { status, body } = await mirror.request(path)
     expect([path, status, body.toString()]).toEqual([path, 502, expect.stringContaining('cannot be read (EACCES)')])
   }
   expect((await mirror.version(TOOL, '1.0.0')).status).toBe(200)

@@ -38,12 +38,12 @@ beforeAll(async () => {
   })
   releaseKey = site.key.asciiArmor
   {
-    await using online = await startMirror({ origin, folder: mirrorDirectory, config: { programs: site.programs } })
-    expect((await online.ask(release.archive)).status).toBe(200)
+    await using online = await startMirror({ origin, directory: mirrorDirectory, config: { programs: site.programs } })
+    expect((await online.request(release.archive)).status).toBe(200)
     expect((await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
   }
   const auth = { tokens: { ci: { sha256: hash('sha256', TOKEN) } } }
-  mirror = await spawnMirror({ origin, folder: mirrorDirectory, config: { mode: 'sealed', auth, programs: {} } })
+  mirror = await spawnMirror({ origin, directory: mirrorDirectory, config: { mode: 'sealed', auth, programs: {} } })
   const [port, originPort] = [new URL(mirror.url).port, origin.address.split(':').at(-1)]
   network = await openLoneNetwork(join(directory, 'socket'), Number(port), Number(originPort))
 })

@@ -32,8 +32,8 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-install-'))
   origin = await startOrigin()
   mirror = await spawnMirror({ origin })
-  script = (await mirror.ask('/install.sh')).body.toString()
-  nextScript = (await mirror.ask('/install.sh', byIpAddress())).body.toString()
+  script = (await mirror.request('/install.sh')).body.toString()
+  nextScript = (await mirror.request('/install.sh', byIpAddress())).body.toString()
 })
 afterAll(async () => {
   for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
@@ -69,7 +69,7 @@ const terramirror = (args: string[], env?: NodeJS.ProcessEnv) => finish(start('t
 
 /** Serves the package of `nextScript` over http. `respond` may damage it. */
 async function startRelay(respond: (archive: Buffer, attempt: number) => Buffer | undefined) {
-  const { body } = await mirror.ask('/install/terramirror.tgz', byIpAddress())
+  const { body } = await mirror.request('/install/terramirror.tgz', byIpAddress())
   let attempts = 0
   const server = createServer((_, outgoing) => {
     const bytes = respond(body, ++attempts)
@@ -265,9 +265,9 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
     await using proxy = await startTlsFront({ prefix: '/mirror', target: plain.url })
     await writeFile(join(home, 'company.pem'), proxy.caPem)
-    const text = (await plain.ask('/install.sh', { headers: { host: new URL(proxy.url).host } })).body.toString()
+    const text = (await plain.request('/install.sh', { headers: { host: new URL(proxy.url).host } })).body.toString()
     const forwarded = { headers: { host: 'mirror.example.test', 'x-forwarded-proto': 'https' } }
-    expect((await plain.ask('/install.sh', forwarded)).body.toString()).toContain("='https://mirror.example.test/'")
+    expect((await plain.request('/install.sh', forwarded)).body.toString()).toContain("='https://mirror.example.test/'")
     expect(await install(text)).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('--mirror URL --ca-file FILE'),

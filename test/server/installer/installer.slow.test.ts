@@ -42,27 +42,27 @@ afterAll(async () => {
 
 test('the installer returns 503 while a program file is missing, and recovers when the file is back', async () => {
   await rename(join(application, 'package.json'), join(application, 'away'))
-  const response = await mirror.ask('/install/terramirror.tgz')
+  const response = await mirror.request('/install/terramirror.tgz')
   await rename(join(application, 'away'), join(application, 'package.json'))
   expect([response.status, response.json().code]).toEqual([503, 'PROGRAM_MISSING'])
-  expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
+  expect((await mirror.request('/install/terramirror.tgz')).status).toBe(200)
 })
 
 test("install.sh has every archive's checksum, and all installer files are public and sent with no-store", async () => {
-  const script = (await mirror.ask('/install.sh')).body.toString()
+  const script = (await mirror.request('/install.sh')).body.toString()
   for (const path of PATHS) {
-    const { status, headers, body } = await mirror.ask(path)
+    const { status, headers, body } = await mirror.request(path)
     expect([status, headers['cache-control']]).toEqual([200, 'no-store'])
     if (path === '/install.sh') continue
     expect(script).toContain(`_sha256='${hash('sha256', body)}'`)
-    expect((await mirror.ask(path, { method: 'HEAD' })).headers['content-length']).toBe(String(body.length))
+    expect((await mirror.request(path, { method: 'HEAD' })).headers['content-length']).toBe(String(body.length))
   }
-  expect((await mirror.ask('/docs/install.md')).status).toBe(401)
+  expect((await mirror.request('/docs/install.md')).status).toBe(401)
   await expect.poll(() => readdir(join(mirror.dataDir, 'tmp'))).toEqual([])
 })
 
 test("the CLI package has the program, manual and licenses, and none of the operator's files", async () => {
-  const { body: input } = await mirror.ask('/install/terramirror.tgz')
+  const { body: input } = await mirror.request('/install/terramirror.tgz')
   const names = execFileSync('tar', ['-tz'], { input, encoding: 'utf8' }).replaceAll('package/', '').split('\n')
   const expected = ['dist/terramirror.js', 'docs/exec.md', 'THIRD-PARTY-LICENSES.txt', 'node_modules/openpgp/LICENSE']
   expect(names).toEqual(expect.arrayContaining(expected))
@@ -71,14 +71,14 @@ test("the CLI package has the program, manual and licenses, and none of the oper
 
 test('a second mirror process serves an identical install.sh, so a pinned checksum stays valid', async () => {
   await using other = await spawnApplication()
-  const [first, second] = await Promise.all([mirror.ask('/install.sh'), other.ask('/install.sh')])
+  const [first, second] = await Promise.all([mirror.request('/install.sh'), other.request('/install.sh')])
   expect(second.body.toString()).toBe(first.body.toString())
 })
 
 test.runIf(hasPrograms('shellcheck'))(
   "install.sh passes shellcheck as POSIX sh, even with a quote in the mirror's URL",
   async () => {
-    const { body: input } = await mirror.ask('/install.sh')
+    const { body: input } = await mirror.request('/install.sh')
     expect(input.toString()).toContain("default_mirror='https://mirror.example.test/it'\\''s/'")
     execFileSync(findPrograms('shellcheck')[0] ?? '', ['--shell=sh', '-'], { input, encoding: 'utf8' })
   },
@@ -88,10 +88,10 @@ test('installer.enabled: false turns off all installer routes without a restart'
   await using off = await startMirror({ origin, config: { auth } })
   await off.reload({ auth, installer: { enabled: false } })
   for (const path of PATHS) {
-    const response = await off.ask(path)
+    const response = await off.request(path)
     expect([response.status, response.json().error]).toEqual([404, expect.stringContaining('installer.enabled')])
   }
-  expect((await off.ask('/', { headers: { authorization: 'Bearer token' } })).body.toString()).not.toContain(
+  expect((await off.request('/', { headers: { authorization: 'Bearer token' } })).body.toString()).not.toContain(
     'install.sh',
   )
 })

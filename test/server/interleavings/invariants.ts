@@ -47,15 +47,15 @@ export async function checkMemory(replica: Replica, world: World, check: Check):
   check(isDeepStrictEqual(listed, await checkDisk(replica, world, check)), 'the inventory agrees with the disk')
   const id = versionOf(world)
   if (id.kind === 'module') {
-    const isSame = isDeepStrictEqual(await mirror.cachedModules.find(id), await disk.records.get(recordKey(id)))
+    const isSame = isDeepStrictEqual(await mirror.moduleStore.find(id), await disk.records.get(recordKey(id)))
     return check(isSame, 'memory agrees with the disk')
   }
   const stored = await new ProviderRecords(disk.records, log).readVersion(id)
-  check(isDeepStrictEqual(await mirror.cachedProviders.find(id), stored), 'memory agrees with the disk')
-  const isListed = (await mirror.cachedProviders.installableVersions(id.address)).includes(id.version)
+  check(isDeepStrictEqual(await mirror.providerStore.find(id), stored), 'memory agrees with the disk')
+  const isListed = (await mirror.providerStore.installableVersions(id.address)).includes(id.version)
   check(isListed === stored.archives.size > 0, 'the list of cached versions agrees with the disk')
   for (const digest of stored.release ? evidenceOf(stored.release) : []) {
-    check(mirror.inventory.needs(digest), 'the inventory protects the checksums of every release')
+    check(mirror.inventory.isReferenced(digest), 'the inventory protects the checksums of every release')
   }
 }
 

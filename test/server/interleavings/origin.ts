@@ -25,7 +25,7 @@ export class Origin {
   isDeleted = false
 
   constructor() {
-    this.#providers.claim = withLinks
+    this.#providers.transformRelease = withLinks
   }
 
   /** Publishes both versions, with other bytes each time. */
@@ -98,7 +98,7 @@ export class Origin {
 }
 
 /** An export needs the complete download metadata. */
-const withLinks: ScriptedUpstream['claim'] = ({ platforms, checksums }) => ({
+const withLinks: ScriptedUpstream['transformRelease'] = ({ platforms, checksums }) => ({
   checksums,
   platforms: platforms.map((each) => {
     if (each.kind !== 'published') return each

@@ -73,7 +73,7 @@ export async function startReplica(disk: Disk, { config, scheduler, origin, buck
   const watchedBucket = watch('bucket', bucket, ['read', 'write', 'download', 'upload', 'stat', 'delete'])
   vi.spyOn(s3, 'openS3Bucket').mockReturnValue(watchedBucket)
   using _arrays = allocateQuickly()
-  const evictBy = vi.spyOn(SpaceLedger.prototype, 'evictBy')
+  const evictBy = vi.spyOn(SpaceLedger.prototype, 'setEvictor')
 
   const mirror = await assembleMirror({ config, version: '0.0.0-test', now, log })
   const operations = createOperations(mirror, () => undefined)
@@ -134,7 +134,7 @@ function replaceDisk({ records, blobs, metadata, state }: Disk, watch: Watch): v
 
 function replaceOrigins(origin: Origin, watch: Watch): void {
   const { providers, modules } = origin.asRegistry(watch)
-  const upstreams = { for: () => providers, modulesFor: () => modules, prepare: async () => () => undefined }
+  const upstreams = { providersFor: () => providers, modulesFor: () => modules, prepare: async () => () => undefined }
   vi.spyOn(OriginUpstreams, 'create').mockResolvedValue({ ...upstreams, ...nothingToClose } as never)
   vi.spyOn(inHouse, 'openInHouseOrigin').mockResolvedValue(origin.asInHouse(watch))
 }

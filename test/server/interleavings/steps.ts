@@ -81,7 +81,7 @@ export async function prepareExports(): Promise<void> {
 async function importFile({ operations }: Replica, kind: ItemKind, layout: 'export' | 'mirror'): Promise<void> {
   const {
     items: [item],
-  } = await operations.import.take(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, { layout })
+  } = await operations.import.importArchive(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, { layout })
   if (item === undefined) throw new Error('the export is empty')
   if (item.code !== undefined) throw new MirrorError(item.code as never, item.reason ?? '', {} as never)
 }

@@ -24,7 +24,7 @@ test('at maxConnections, idle connections are closed, extra requests get 503, an
     await once(socket, 'connect')
   }
   await expect.poll(() => closed).toBe(12)
-  expect((await mirror.ask('/healthz')).status).toBe(200)
+  expect((await mirror.request('/healthz')).status).toBe(200)
   // The mirror retries the interrupted download.
   await origin.until(() => origin.count('archive') === 1)
   await origin.stop()

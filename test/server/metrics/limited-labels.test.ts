@@ -11,20 +11,20 @@ function create(max: number, idleMs = 100) {
 
 it('metric label values beyond the limit are reported as "other"', () => {
   const { labels } = create(2)
-  expect(['a', 'b', 'c', 'a', 'b'].map((value) => labels.of(value))).toEqual(['a', 'b', 'other', 'a', 'b'])
+  expect(['a', 'b', 'c', 'a', 'b'].map((value) => labels.toLabel(value))).toEqual(['a', 'b', 'other', 'a', 'b'])
 })
 
 it('a new metric label value replaces the least recently used value once that is idle', () => {
   const { labels, clock, dropped } = create(2)
-  labels.of('a')
-  labels.of('b')
+  labels.toLabel('a')
+  labels.toLabel('b')
   clock.ms = 99
-  labels.of('a')
-  expect(labels.of('c')).toBe('other')
+  labels.toLabel('a')
+  expect(labels.toLabel('c')).toBe('other')
   clock.ms = 100
-  expect(labels.of('c')).toBe('c')
+  expect(labels.toLabel('c')).toBe('c')
   expect(dropped).toEqual(['b'])
-  expect(labels.of('b')).toBe('other')
+  expect(labels.toLabel('b')).toBe('other')
 })
 
 it('the number of active metric label values never exceeds the limit', () => {
@@ -34,7 +34,7 @@ it('the number of active metric label values never exceeds the limit', () => {
       const live = new Set<string>()
       for (const [value, ms] of steps) {
         clock.ms += ms
-        const label = labels.of(`v${value}`)
+        const label = labels.toLabel(`v${value}`)
         for (const gone of dropped.splice(0)) live.delete(gone)
         if (label !== 'other') live.add(label)
         expect(live.size).toBeLessThanOrEqual(5)

@@ -36,7 +36,7 @@ it('if the disk cannot be measured, only the disk gauges are missing from the me
   const metrics = new Metrics({ origins: [], perProvider: false })
   const live = { isReady: () => true, origins: () => [], countItems: () => undefined, certificates: () => none }
   showLiveValues(metrics, { ...live, dataDir: '/nowhere/at/all' })
-  metrics.storage.showDisk({ free: 1 })
+  metrics.storage.setDiskUsage({ free: 1 })
   const text = await metrics.text()
   expect(text).toMatch(/^terramirror_ready 1$/m)
   expect(text).not.toMatch(/^terramirror_disk_(free|size)_bytes /m)

@@ -4,7 +4,7 @@ import { ClientWork } from '../../../src/server/mirror/client-work.ts'
 const signal = new AbortController().signal
 
 it('a background job does not wait if no client fetch is running', async () => {
-  await new ClientWork().giveWay({ maxMs: 60_000, signal })
+  await new ClientWork().waitUntilIdle({ maxMs: 60_000, signal })
 })
 
 it('a background job waits until the last client fetch has ended', async () => {
@@ -12,7 +12,7 @@ it('a background job waits until the last client fetch has ended', async () => {
   work.count(1)
   work.count(1)
   let passed = false
-  const waiting = work.giveWay({ maxMs: 60_000, signal }).then(() => {
+  const waiting = work.waitUntilIdle({ maxMs: 60_000, signal }).then(() => {
     passed = true
   })
   work.count(-1)
@@ -25,10 +25,10 @@ it('a background job waits until the last client fetch has ended', async () => {
 it('a background job stops waiting for client fetches after maxMs, or when it is canceled', async () => {
   const work = new ClientWork()
   work.count(1)
-  await work.giveWay({ maxMs: 5, signal })
+  await work.waitUntilIdle({ maxMs: 5, signal })
   const ending = new AbortController()
-  const waiting = work.giveWay({ maxMs: 60_000, signal: ending.signal })
+  const waiting = work.waitUntilIdle({ maxMs: 60_000, signal: ending.signal })
   ending.abort(new Error('cancelled'))
   await expect(waiting).rejects.toThrow('cancelled')
-  await expect(work.giveWay({ maxMs: 60_000, signal: ending.signal })).rejects.toThrow('cancelled')
+  await expect(work.waitUntilIdle({ maxMs: 60_000, signal: ending.signal })).rejects.toThrow('cancelled')
 })

@@ -49,7 +49,7 @@ function createLists(times: Partial<typeof freshness> = {}): TestLists {
       name: 'provider',
       formatAddress: formatProviderAddress,
       parse: (stored) => (isTestList(stored) ? stored : undefined),
-      ask: async (_, { signal }) => {
+      fetch: async (_, { signal }) => {
         fetched += 1
         return listOf(await origin(signal))
       },

@@ -79,7 +79,7 @@ export interface PartsOptions {
   readonly freshness?: Partial<Freshness>
   readonly hasher?: Hasher
   /** By default, every archive is safe, although the test archives are not zips. */
-  readonly findUnsafety?: FindUnsafety
+  readonly findUnsafeEntry?: FindUnsafety
   /** Default: verified. */
   readonly delivery?: Delivery
   readonly upstream?: ScriptedUpstream
@@ -95,7 +95,7 @@ export interface TestParts {
   readonly blobs: BlobStore
   readonly holds: BlobHolds
   readonly inventory: Inventory
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly providerLists: ProviderLists
   readonly releases: Releases
   readonly replacement: ReleaseReplacement
@@ -126,7 +126,7 @@ export function sourcesOf(upstreamFor: (host: string) => unknown): Sources {
 export function createParts(options: PartsOptions = {}): TestParts {
   const { signatures = 'whenListed', clock = new StillClock(), upstream = new ScriptedUpstream() } = options
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
-  const { cache = new MemoryMetadataCache(), delivery = 'verified', findUnsafety = async () => undefined } = options
+  const { cache = new MemoryMetadataCache(), delivery = 'verified', findUnsafeEntry = async () => undefined } = options
   const upstreamFor = options.upstreamFor ?? (() => upstream)
   const times = { ...freshness, ...options.freshness }
   const { log, lines } = recordingLog()
@@ -135,16 +135,16 @@ export function createParts(options: PartsOptions = {}): TestParts {
   const observed: string[] = []
   const used: string[] = []
   const observer: MirrorObserver = {
-    judged: (result) => observed.push(`judged ${result}`),
+    verificationEnded: (result) => observed.push(`judged ${result}`),
     releaseChanged: () => observed.push('changed'),
     downloading: (change) => observed.push(`downloading ${change}`),
   }
   const inventory = new Inventory({ log })
   const holds: BlobHolds = createHolds(inventory, blobs, (digest) => hashes.forget(assertSha256(digest)))
-  const cachedProviders = new CachedProviders(records, inventory, log)
+  const providerStore = new CachedProviders(records, inventory, log)
   const sources = sourcesOf(upstreamFor)
   const common = {
-    cachedProviders,
+    providerStore,
     sources,
     upstreamFor,
     holds,
@@ -160,8 +160,8 @@ export function createParts(options: PartsOptions = {}): TestParts {
     cache,
     freshness: () => times,
   })
-  const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], holds, pins: NO_PINS })
-  const replacement = new ReleaseReplacement({ cachedProviders, records, removal, log })
+  const removal = new ItemRemoval({ itemRecords: [new PackageItems(providerStore)], holds, pins: NO_PINS })
+  const replacement = new ReleaseReplacement({ providerStore, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
   const releases = new Releases({
     programKeys: () => ({ asciiArmor: '', document: {} }),
@@ -173,12 +173,19 @@ export function createParts(options: PartsOptions = {}): TestParts {
     freshness: () => times,
   })
   const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
-  const archives = new Archives({ ...common, fleet: SINGLE_MIRROR.archives, releases, hashes, delivery, findUnsafety })
+  const archives = new Archives({
+    ...common,
+    fleet: SINGLE_MIRROR.archives,
+    releases,
+    hashes,
+    delivery,
+    findUnsafeEntry,
+  })
   const downloads = new DownloadDocuments({ ...common, releases, hashes, fleet: SINGLE_MIRROR.releases })
   const details = new VersionDetails({ ...common, cache, freshness: () => times, lists: providerLists })
   const usage = { touch: (name: string): void => void used.push(name) }
   const entry = {
-    cachedProviders,
+    providerStore,
     lists: providerLists,
     releases,
     archives,
@@ -196,7 +203,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
       records,
       blobs,
       inventory,
-      cachedProviders,
+      providerStore,
       providerLists,
       releases,
       archives,

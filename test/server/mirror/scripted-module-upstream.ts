@@ -40,8 +40,8 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   /** Runs before the files are returned. */
   beforeOpen: (signal: AbortSignal) => Promise<void> = async () => undefined
   opened = 0
-  atOnce = 0
-  mostAtOnce = 0
+  concurrent = 0
+  maxConcurrent = 0
 
   async versions() {
     const versions = ['1.0.0', '2.0.0'].map((version) => ({ version: assertVersion(version), spelling: `v${version}` }))
@@ -54,12 +54,12 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
 
   async open(_location: ModuleLocation, { signal }: UpstreamRequest): Promise<ModuleTree> {
     this.opened += 1
-    this.atOnce += 1
-    this.mostAtOnce = Math.max(this.mostAtOnce, this.atOnce)
+    this.concurrent += 1
+    this.maxConcurrent = Math.max(this.maxConcurrent, this.concurrent)
     try {
       await this.beforeOpen(signal)
     } finally {
-      this.atOnce -= 1
+      this.concurrent -= 1
     }
     const bytes = Buffer.from(this.text)
     const read = async function* () {
@@ -113,14 +113,14 @@ export function createModuleParts(
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
   const shutdown = new AbortController().signal
   const { inventory = new Inventory({ log }), holds = createHolds(inventory, blobs) } = options
-  const cachedModules = new CachedModules({ records, inventory, holds, log })
+  const moduleStore = new CachedModules({ records, inventory, holds, log })
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
   const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
   const lists = new ModuleLists({
     ...single,
     fleet: SINGLE_MIRROR.moduleVersions,
-    cachedModules,
+    moduleStore,
     upstreamFor,
     cache,
     freshness: () => freshness,
@@ -130,21 +130,21 @@ export function createModuleParts(
   })
   const observed: string[] = []
   const observer = {
-    judged: () => undefined,
+    verificationEnded: () => undefined,
     releaseChanged: () => void observed.push('changed'),
     downloading: () => undefined,
   }
-  const recorder = new ModuleRecorder({ ...single, cachedModules, holds, blobs, now, log })
+  const recorder = new ModuleRecorder({ ...single, moduleStore, holds, blobs, now, log })
   const fetches = new ModuleFetches({
     ...single,
-    ...{ cachedModules, lists, recorder, upstreamFor, shutdown, observer, now, log },
+    ...{ moduleStore, lists, recorder, upstreamFor, shutdown, observer, now, log },
     ...(filesMs === undefined ? {} : { filesMs }),
   })
   const used: string[] = []
   const usage = { touch: (name: string, hits = 1): void => void used.push(`${name} ${hits}`) }
   const archives = new ModuleArchives({
     ...single,
-    cachedModules,
+    moduleStore,
     fetches,
     blobs,
     now,
@@ -154,6 +154,6 @@ export function createModuleParts(
   const modules = new Modules({ ...single, lists, archives, usage })
   return {
     ...{ used, upstream, clock, blobs, holds, records, inventory },
-    ...{ cachedModules, lists, recorder, archives, modules, lines, observed },
+    ...{ moduleStore, lists, recorder, archives, modules, lines, observed },
   }
 }

@@ -55,7 +55,7 @@ interface Published {
 /** An in-memory upstream that returns releases like a registry, with hooks for tests. */
 export class ScriptedUpstream implements ProviderUpstream {
   /** All requests so far: `versions`, `release linux_amd64 darwin_arm64`, `archive URL`. */
-  readonly asked: string[] = []
+  readonly requests: string[] = []
   /** Platforms whose metadata request returns a 404 or an error. */
   readonly platformFaults = new Map<string, 'absent' | MirrorError>()
   /** Each hook runs before the response. It may throw, wait, or change what is published. */
@@ -63,9 +63,9 @@ export class ScriptedUpstream implements ProviderUpstream {
   beforeRelease: (query: ReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeArchive: (url: URL, signal: AbortSignal) => void | Promise<void> = () => undefined
   /** Changes what an archive delivers. */
-  pieces: (bytes: Buffer, url: URL) => Iterable<ArchivePiece> = halves
+  toChunks: (bytes: Buffer, url: URL) => Iterable<ArchivePiece> = halves
   /** Changes a release before it is returned. */
-  claim: (release: ReleaseClaim, query: ReleaseQuery) => ReleaseClaim = (release) => release
+  transformRelease: (release: ReleaseClaim, query: ReleaseQuery) => ReleaseClaim = (release) => release
   /** The number of archive streams that are still open. */
   openArchives = 0
   readonly #published = new Map<string, Published>()
@@ -97,16 +97,16 @@ export class ScriptedUpstream implements ProviderUpstream {
 
   /** Counts the requests that start with `prefix`. */
   count(prefix: string): number {
-    return this.asked.filter((each) => each.startsWith(prefix)).length
+    return this.requests.filter((each) => each.startsWith(prefix)).length
   }
 
   async details(_address: ProviderAddress, spelling: string): Promise<JsonObject> {
-    this.asked.push('details')
+    this.requests.push('details')
     return { version: spelling }
   }
 
   async versions(address: ProviderAddress, { signal }: UpstreamRequest): Promise<ProviderVersions> {
-    this.asked.push('versions')
+    this.requests.push('versions')
     await this.beforeVersions(signal)
     if (this.#published.size === 0) throw providerNotFound(address)
     const versions = [...this.#published].map(([spelling, { publication, files }]) => ({
@@ -119,13 +119,14 @@ export class ScriptedUpstream implements ProviderUpstream {
   }
 
   async release(query: ReleaseQuery, { signal }: UpstreamRequest): Promise<ReleaseClaim> {
-    this.asked.push(['release', ...query.platforms.map(formatPlatform)].join(' '))
+    this.requests.push(['release', ...query.platforms.map(formatPlatform)].join(' '))
     await this.beforeRelease(query, signal)
     const published = this.#published.get(query.spelling)
     const names = new Set(query.platforms.map(formatPlatform))
-    if (query.extend && published?.checksums !== undefined) for (const name of published.files.keys()) names.add(name)
+    if (query.includeUnlistedPlatforms && published?.checksums !== undefined)
+      for (const name of published.files.keys()) names.add(name)
     const platforms = [...names].map((name) => this.#describePlatform(name, published))
-    return this.claim({ platforms, checksums: published?.checksums ? [published.checksums] : [] }, query)
+    return this.transformRelease({ platforms, checksums: published?.checksums ? [published.checksums] : [] }, query)
   }
 
   async openArchive(
@@ -133,7 +134,7 @@ export class ScriptedUpstream implements ProviderUpstream {
     { signal }: UpstreamRequest,
   ): Promise<ArchiveStream> {
     const url = new URL(archiveUrl)
-    this.asked.push(`archive ${archiveUrl}`)
+    this.requests.push(`archive ${archiveUrl}`)
     await this.beforeArchive(url, signal)
     const [, version = '', filename = ''] = url.pathname.split('/')
     const files = [...(this.#published.get(version)?.files.values() ?? [])]
@@ -145,7 +146,7 @@ export class ScriptedUpstream implements ProviderUpstream {
 
   async *#deliver(bytes: Buffer, url: URL): AsyncGenerator<ArchivePiece> {
     try {
-      yield* this.pieces(bytes, url)
+      yield* this.toChunks(bytes, url)
     } finally {
       this.openArchives -= 1
     }

@@ -88,7 +88,7 @@ const SUBJECTS: Record<string, Subject> = {
     async open(query) {
       const clock = new StillClock()
       const parts = {
-        copies: { has: async () => true, tidy() {} },
+        copies: { has: async () => true, runMaintenance() {} },
         space: { use: (_: unknown, work: () => unknown) => work(), touch() {}, measure() {} },
         source: { fetch: () => query().then(() => ({ moved: [], overruled: [], followed: [] })) },
         sources: { canFetch: () => true },

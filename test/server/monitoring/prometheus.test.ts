@@ -106,11 +106,11 @@ describePrometheus('a real Prometheus', () => {
   it('the scrape job in docs/monitoring.md works for a mirror that requires authentication', async () => {
     const admin = { tokens: { prometheus: tokenEntry('prometheus', { role: 'metrics' }) } }
     await using guarded = await startMirror({ origin, config: { auth: {}, admin } })
-    await writeFile(join(guarded.folder, 'terramirror-token'), `${tokenOf('prometheus')}\n`)
-    await writeFile(join(guarded.folder, 'terramirror-ca.pem'), guarded.caPem)
+    await writeFile(join(guarded.directory, 'terramirror-token'), `${tokenOf('prometheus')}\n`)
+    await writeFile(join(guarded.directory, 'terramirror-ca.pem'), guarded.caPem)
     const page = readFileSync(new URL('../../../docs/monitoring.md', import.meta.url), 'utf8')
     const yaml = (/^scrape_configs:[^`]+/m.exec(page)?.[0] ?? '')
-      .replaceAll('/etc/prometheus', guarded.folder)
+      .replaceAll('/etc/prometheus', guarded.directory)
       .replace('mirror.example.com:8444', new URL(guarded.adminUrl).host)
     await using second = await startPrometheus(parse(yaml).scrape_configs[0])
     await expect.poll(() => second.query('terramirror_config_last_reload_successful')).toMatchObject([{ value: 1 }])

@@ -10,7 +10,7 @@ test('a reload adds a new origin to the CLI configuration in clientConfigDir', a
   const config = { clientConfigDir: './client', listen: { port: await freePort(), tls: 'off' } }
   await using mirror = await startMirror({ origin, config })
   await mirror.reload({ ...config, origins: { 'new.example.test': {} } })
-  const text = await readFile(join(mirror.folder, 'client/cli.tfrc'), 'utf8')
+  const text = await readFile(join(mirror.directory, 'client/cli.tfrc'), 'utf8')
   expect(text).toContain(`"http://127.0.0.1:${config.listen.port}/v1/modules/new.example.test/"`)
 })
 

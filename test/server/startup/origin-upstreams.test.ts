@@ -33,13 +33,17 @@ async function configOf(settings: object): Promise<Config> {
 
 const observer: UpstreamObserver = {
   sending: () => undefined,
-  answered: () => undefined,
+  responded: () => undefined,
   received: () => undefined,
   retried: () => undefined,
 }
 
 function statesOf({ origins }: Config): OriginStates {
-  return new OriginStates({ origins, keyOf: (name) => findOriginKey(Object.keys(origins), name), now: Date.now })
+  return new OriginStates({
+    origins,
+    findOriginKey: (name) => findOriginKey(Object.keys(origins), name),
+    now: Date.now,
+  })
 }
 
 async function create(config: Config, states = statesOf(config)): Promise<OriginUpstreams> {
@@ -71,7 +75,7 @@ async function startHosts(...hosts: string[]): Promise<{ origin: TestOrigin; caF
 
 function versions(upstreams: OriginUpstreams, provider: string) {
   const address = parseProviderAddressText(provider)
-  return upstreams.for(address.hostname).versions(address, { signal: AbortSignal.timeout(30_000), hops: [] })
+  return upstreams.providersFor(address.hostname).versions(address, { signal: AbortSignal.timeout(30_000), hops: [] })
 }
 
 describe('findOriginConfig', () => {
@@ -102,14 +106,14 @@ describe('findOriginConfig', () => {
 describe('the upstream of an origin', () => {
   it('each host gets its own upstream, which is reused', async () => {
     const upstreams = await create(await configOf({ origins: { '*.corp.example': {}, 'a.example': {} } }))
-    const first = upstreams.for(host('x.corp.example'))
-    expect(upstreams.for(host('x.corp.example'))).toBe(first)
-    expect(upstreams.for(host('y.corp.example'))).not.toBe(first)
+    const first = upstreams.providersFor(host('x.corp.example'))
+    expect(upstreams.providersFor(host('x.corp.example'))).toBe(first)
+    expect(upstreams.providersFor(host('y.corp.example'))).not.toBe(first)
   })
 
   it('a host that is not configured is rejected with ORIGIN_NOT_ALLOWED', async () => {
     const upstreams = await create(await configOf({ origins: { 'a.example': {} } }))
-    expect(() => upstreams.for(host('b.example'))).toThrow(
+    expect(() => upstreams.providersFor(host('b.example'))).toThrow(
       expect.objectContaining({ code: 'ORIGIN_NOT_ALLOWED', fields: { hostname: 'b.example' } }),
     )
   })
@@ -153,10 +157,15 @@ describe('the health of an origin', () => {
     const states = statesOf(config)
     const upstreams = await create(config, states)
     const address = parseProviderAddressText('a.example/acme/widget')
-    const query = { address, spelling: '1.0.0', platforms: [{ os: 'linux', arch: 'amd64' }], extend: false }
+    const query = {
+      address,
+      spelling: '1.0.0',
+      platforms: [{ os: 'linux', arch: 'amd64' }],
+      includeUnlistedPlatforms: false,
+    }
     const release = async () => {
-      const patience = AbortSignal.timeout(20_000)
-      const claim = await upstreams.for(address.hostname).release({ ...query, patience }, request())
+      const softDeadline = AbortSignal.timeout(20_000)
+      const claim = await upstreams.providersFor(address.hostname).release({ ...query, softDeadline }, request())
       return claim.platforms[0]
     }
     return { origin, states, upstreams, release }
@@ -194,7 +203,7 @@ describe('the health of an origin', () => {
     const published = await release()
     if (published?.kind !== 'published') throw new Error('it was not published')
     using _ = origin.fault({ kind: 'archive' }, { torn: 0.5 })
-    const stream = await upstreams.for(host('a.example')).openArchive(published, request())
+    const stream = await upstreams.providersFor(host('a.example')).openArchive(published, request())
     expect(states.list([])[0]?.health).toBe('well')
     const reading = async () => {
       for await (const _ of stream);
@@ -206,7 +215,7 @@ describe('the health of an origin', () => {
   it("an origin's last error omits the URL's query string", async () => {
     const { states, upstreams } = await startWatched()
     const archiveUrl = 'https://a.example/nothing.zip?signature=secret'
-    await failureOf(upstreams.for(host('a.example')).openArchive({ archiveUrl }, request()))
+    await failureOf(upstreams.providersFor(host('a.example')).openArchive({ archiveUrl }, request()))
     const { lastError } = states.list([])[0] ?? {}
     expect(lastError?.error).toContain('https://a.example/nothing.zip')
     expect(JSON.stringify(lastError)).not.toContain('secret')
@@ -251,16 +260,16 @@ describe('connections to origins', () => {
     const upstreams = await create(
       await configOf({ origins: { '*.corp.example': { address: origin.address, caFile } } }),
     )
-    const first = upstreams.for(host('first.corp.example'))
+    const first = upstreams.providersFor(host('first.corp.example'))
     const pending = failureOf(versions(upstreams, 'first.corp.example/acme/widget'))
     await origin.until(() => origin.inFlight === 1)
-    for (let made = 0; made < 255; made++) upstreams.for(host(`made-up-${made}.corp.example`))
-    expect(upstreams.for(host('first.corp.example'))).toBe(first)
-    for (let made = 255; made < 511; made++) upstreams.for(host(`made-up-${made}.corp.example`))
+    for (let made = 0; made < 255; made++) upstreams.providersFor(host(`made-up-${made}.corp.example`))
+    expect(upstreams.providersFor(host('first.corp.example'))).toBe(first)
+    for (let made = 255; made < 511; made++) upstreams.providersFor(host(`made-up-${made}.corp.example`))
     // Without the eviction, this would be a timeout.
     expect(await pending).toMatchObject({ code: 'SHUTTING_DOWN' })
     await origin.until(() => origin.inFlight === 0)
-    expect(upstreams.for(host('first.corp.example'))).not.toBe(first)
+    expect(upstreams.providersFor(host('first.corp.example'))).not.toBe(first)
   })
 
   it('connections to explicitly configured hosts stay open when many hosts match a wildcard origin', async () => {
@@ -271,7 +280,7 @@ describe('connections to origins', () => {
     origin.fault({ kind: 'discovery' }, { delayMs: 1_000 })
     const pending = versions(upstreams, 'a.corp.example/acme/widget')
     await origin.until(() => origin.inFlight === 1)
-    for (let made = 0; made < 300; made++) upstreams.for(host(`made-up-${made}.corp.example`))
+    for (let made = 0; made < 300; made++) upstreams.providersFor(host(`made-up-${made}.corp.example`))
     expect((await pending).versions.length).toBe(1)
   })
 

@@ -55,9 +55,7 @@ describe('the startup notice', () => {
   })
 
   it("the notice includes the CA's SHA-256 fingerprint", async () => {
-    expect(await notice([], { authorityPem: AUTHORITY_PEM })).toContain(
-      new X509Certificate(AUTHORITY_PEM).fingerprint256,
-    )
+    expect(await notice([], { caPem: AUTHORITY_PEM })).toContain(new X509Certificate(AUTHORITY_PEM).fingerprint256)
   })
 
   it("the notice lists the served origins and the mirror's URL", async () => {

@@ -23,12 +23,12 @@ test('a signed bucket record fails verification if it is altered, renamed or che
 
 test('after one optional bucket read times out, the next optional reads skip the bucket', async () => {
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
-  const bucket = { name: 'b', silentForMs: () => 0 }
+  const bucket = { name: 'b', unresponsiveForMs: () => 0 }
   const waits = new BucketWaits({ bucket, outageTimeoutMs: 1, shutdown: new AbortController().signal, log })
-  expect(await waits.briefly(async () => 'asked')).toEqual({ value: 'asked' })
-  expect(await waits.briefly(() => new Promise(() => undefined))).toBeUndefined()
-  expect(await waits.briefly(async () => 'asked')).toBeUndefined()
-  expect(await waits.patiently(async () => 'asked')).toBe('asked')
+  expect(await waits.tryOnce(async () => 'asked')).toEqual({ value: 'asked' })
+  expect(await waits.tryOnce(() => new Promise(() => undefined))).toBeUndefined()
+  expect(await waits.tryOnce(async () => 'asked')).toBeUndefined()
+  expect(await waits.retryUntilOutageTimeout(async () => 'asked')).toBe('asked')
 })
 
 test('work waiting on an unresponsive bucket fails at the outage timeout, and its late result is disposed of', async () => {
@@ -36,10 +36,10 @@ test('work waiting on an unresponsive bucket fails at the outage timeout, and it
   onTestFinished(() => void vi.useRealTimers())
   const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
   let unresponsiveSince = Number.POSITIVE_INFINITY
-  const bucket = { name: 'b', silentForMs: () => Math.max(0, performance.now() - unresponsiveSince) }
+  const bucket = { name: 'b', unresponsiveForMs: () => Math.max(0, performance.now() - unresponsiveSince) }
   const waits = new BucketWaits({ bucket, outageTimeoutMs: 5_000, shutdown: new AbortController().signal, log })
   const [work, failed, dispose] = [Promise.withResolvers<Disposable>(), vi.fn(), vi.fn()]
-  waits.patiently(() => work.promise).catch(failed)
+  waits.retryUntilOutageTimeout(() => work.promise).catch(failed)
   await vi.advanceTimersByTimeAsync(61_000)
   unresponsiveSince = performance.now()
   await vi.advanceTimersByTimeAsync(4_999)

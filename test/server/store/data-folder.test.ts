@@ -36,7 +36,7 @@ test("the data directory reports the quarantine's size and the free disk space",
   await using directory = await openIt()
   expect(await directory.measureQuarantine()).toEqual({ files: 0, bytes: 0 })
   const { digest } = await directory.blobs.put(Buffer.from('bytes'))
-  await directory.blobs.setAside(digest)
+  await directory.blobs.quarantine(digest)
   await mkdir(join(dataDir, 'quarantine', 'records', 'a'), { recursive: true })
   await writeFile(join(dataDir, 'quarantine', 'records', 'a', 'b.json'), 'four')
   expect(await directory.measureQuarantine()).toEqual({ files: 2, bytes: 9 })

@@ -60,9 +60,9 @@ test("a blob's fingerprint changes when its file is modified", async () => {
 
 test('a damaged blob is moved to the quarantine, and replaces an older copy there', async () => {
   const { digest } = await store.put(Buffer.from('bad'))
-  await store.setAside(digest)
+  await store.quarantine(digest)
   await store.put(Buffer.from('bad'))
-  await store.setAside(digest)
+  await store.quarantine(digest)
   expect(await readFile(join(directory.path, 'quarantine', digest), 'utf8')).toBe('bad')
 })
 

@@ -28,7 +28,7 @@ interface AcquireOptions {
 
 function acquire(options: AcquireOptions = {}): Promise<FolderLock> {
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  return FolderLock.acquire({ folder: temp.path, key: 'dataDir', log, ...options })
+  return FolderLock.acquire({ directory: temp.path, key: 'dataDir', log, ...options })
 }
 
 /** Writes a lock as another process would have. */
@@ -187,7 +187,7 @@ test('a lock file in a copied directory expires 45 seconds after its last heartb
   await using copy = await makeTempFolder()
   const lock = join(copy.path, 'lock')
   const acquireCopy = (): Promise<FolderLock> =>
-    FolderLock.acquire({ folder: copy.path, key: 'dataDir', log: pino({ level: 'silent' }) })
+    FolderLock.acquire({ directory: copy.path, key: 'dataDir', log: pino({ level: 'silent' }) })
   for (const [ageMs, taken] of [
     [5_000, false],
     [60_000, true],

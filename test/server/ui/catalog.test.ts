@@ -68,7 +68,7 @@ describe('the catalog', () => {
     [`/providers/${HOST}/acme/widget/`, WIDGET.slice(1)],
   ])('redirects a browser from %s to the catalog, but gives other clients ROUTE_NOT_FOUND', async (path, target) => {
     expect((await visit(mirror, path)).headers.location).toBe(mirror.url + target)
-    expect((await mirror.ask(path)).json().code).toBe('ROUTE_NOT_FOUND')
+    expect((await mirror.request(path)).json().code).toBe('ROUTE_NOT_FOUND')
   })
 
   test('serves 40 concurrent views of a module page', async () => {
@@ -159,7 +159,7 @@ describe('catalog visibility', () => {
     expect(text).toContain('your token as the password')
     expect((await visit(mirror, '/docs/?q=token')).status).toBe(401)
     expect((await visit(mirror, '/', as('expired'))).text).toContain('TOKEN_EXPIRED')
-    expect((await mirror.ask(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
+    expect((await mirror.request(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
   })
 
   test('a version below the minimum age is shown with the date when it becomes available', async () => {

@@ -243,7 +243,7 @@ describe('usage tracking', () => {
   })
 
   test('counts a download metadata request as a fetch, and saves it before the periodic save', async () => {
-    await mirror.ask(`/v1/providers/${HOST}/acme/widget/5.0.0/download/linux/amd64`, as('red'))
+    await mirror.request(`/v1/providers/${HOST}/acme/widget/5.0.0/download/linux/amd64`, as('red'))
     await expect.poll(() => readState('activity'), { timeout: 20_000 }).toContain('acme/widget 5.0.0","caller":"red"')
   })
 

@@ -45,13 +45,13 @@ test('a catalog page takes under 100 ms of CPU time with 100,000 cached packages
 
 test('the catalog caches policy results per address until a version reaches its minimum age', async () => {
   let [now, evaluations] = [0, 0]
-  const judgeVersions = async (_: unknown, versions: string[]) => {
+  const evaluateVersions = async (_: unknown, versions: string[]) => {
     evaluations += 1
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
   const viewer = {
     ...OPERATOR,
-    filter: { isEnforced: true, allowsAddress: () => true, judgeVersions },
+    filter: { isEnforced: true, allowsAddress: () => true, evaluateVersions },
   } as unknown as Viewer
   const timed = createLargeCatalog(() => now)
   const rows = async () =>

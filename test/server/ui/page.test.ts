@@ -18,7 +18,7 @@ function render(subject: Partial<PageSubject> = {}, request: Partial<PageVisit> 
     mode: 'online',
     origins,
     usage: () => ({ packages: 12, bytes: 3_400_000_000 }),
-    authorityPem: () => AUTHORITY_PEM,
+    caPem: () => AUTHORITY_PEM,
     manual: [{ name: 'limits.md', title: 'Limits' }],
     ...subject,
   })
@@ -93,13 +93,13 @@ describe('the content of the setup page', () => {
   })
 
   it('offers no CA download if the mirror has no CA of its own', () => {
-    const { html } = render({ authorityPem: () => undefined })
+    const { html } = render({ caPem: () => undefined })
     for (const word of ['/ca.pem', 'Download', 'SSL_CERT_FILE', 'certutil']) expect(html).not.toContain(word)
     expect(html).toContain('was not issued by the mirror’s own CA')
   })
 
   it('shows a warning if the base URL is plain HTTP', () => {
-    const plain = render({ authorityPem: () => undefined }, { baseUrl: new URL('http://localhost:8080/') })
+    const plain = render({ caPem: () => undefined }, { baseUrl: new URL('http://localhost:8080/') })
     expect(plain.html).toContain('This address is plain http.')
     expect(render().html).not.toContain('plain http')
   })

@@ -46,7 +46,7 @@ afterAll(() => opened.disposeAsync())
 
 /** The versions in a list that a client gets. */
 async function listed(path: string): Promise<string> {
-  const versions = (await mirror.ask(path, as('team'))).body.toString().match(/\b\d\.\d\.0\b/g)
+  const versions = (await mirror.request(path, as('team'))).body.toString().match(/\b\d\.\d\.0\b/g)
   return [...new Set(versions)].sort().join(' ')
 }
 const widgets = () => Promise.all(HOSTS.map((host) => listed(`/providers/${host}/acme/widget/index.json`)))
@@ -54,7 +54,7 @@ const open = (q: string) => reader.open(`item?${new URLSearchParams({ q })}`)
 
 /** Pastes each block with this purpose into the text of the configuration, where its caption says, and reloads. */
 async function applySuggestedEdits(q: string, purpose: string): Promise<void> {
-  let lines = (await readFile(join(mirror.folder, 'config.yaml'), 'utf8')).split('\n')
+  let lines = (await readFile(join(mirror.directory, 'config.yaml'), 'utf8')).split('\n')
   const blocks = codeBlocksIn((await open(q)).html).filter(({ caption }) => caption.includes(purpose))
   expect(blocks).not.toEqual([])
   for (const { caption, code } of blocks) {

@@ -26,7 +26,7 @@ const render = createPage({
     { host: 'registry.opentofu.org', signatures: 'whenListed' },
   ],
   usage: () => ({ packages: 1_284, bytes: 61_700_000_000 }),
-  authorityPem: () => AUTHORITY_PEM,
+  caPem: () => AUTHORITY_PEM,
   manual: [],
 })
 

@@ -5,7 +5,7 @@ export const MARKUP = '<img src=x onerror=alert(1)><script>alert(1)</script>!'
 
 /** Requests a page as a browser does. `text` is the content of `<main>`, without tags. */
 export async function visit(mirror: TestMirror, path: string, { headers }: Ask = {}) {
-  const response = await mirror.ask(path, { headers: { ...headers, accept: 'text/html' } })
+  const response = await mirror.request(path, { headers: { ...headers, accept: 'text/html' } })
   const html = response.body.toString()
   return { ...response, html, text: mainText(html) }
 }

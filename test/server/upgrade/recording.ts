@@ -30,7 +30,7 @@ type Served = Awaited<ReturnType<typeof readServed>>
  */
 export async function readServed(mirror: TestMirror) {
   const get = async (path: string): Promise<Answer> => {
-    const response = await mirror.ask(path)
+    const response = await mirror.request(path)
     if (response.status >= 300) throw new Error(`${path}: ${response.status} ${response.body}`)
     return response
   }

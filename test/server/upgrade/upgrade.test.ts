@@ -33,7 +33,9 @@ describe.each(cases)(
     /** Unpacks the recording into the directory of a new stage, whose origin has published nothing. */
     async function openStage(): Promise<GitStage> {
       const stage = await GitStage.open()
-      execFileSync('tar', ['--no-same-owner', '-xzf', join(RELEASES, `${release}.tar.gz`)], { cwd: stage.folder.path })
+      execFileSync('tar', ['--no-same-owner', '-xzf', join(RELEASES, `${release}.tar.gz`)], {
+        cwd: stage.directory.path,
+      })
       return stage
     }
 
@@ -47,7 +49,7 @@ describe.each(cases)(
 
     test("a sealed mirror serves, lists and verifies an older release's data directory", async () => {
       await using stage = await openStage()
-      await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), folder: stage.folder.path })
+      await using mirror = await startMirror({ ...optionsFor(stage, 'sealed'), directory: stage.directory.path })
       expect(await readServed(mirror)).toEqual(recording.data)
       await expectGitTag(stage, mirror)
       expect(await cachedAt(mirror)).toEqual([`${WIDGET} 1.0.0 ${LINUX}`, `${NET} 1.0.0`])
@@ -61,7 +63,7 @@ describe.each(cases)(
       await stage.origin.publish({ provider: WIDGET, version: '1.0.0', platforms: [LINUX], archiveBytes: 5_000 })
       publishNet(stage.origin, '1.0.0', '# replaced')
       if (hasGit) await stage.publish('net', { 'main.tf': '# replaced' })
-      await using mirror = await startMirror({ ...optionsFor(stage, 'online'), folder: stage.folder.path })
+      await using mirror = await startMirror({ ...optionsFor(stage, 'online'), directory: stage.directory.path })
       const body = { address: `${HOST}/${WIDGET}`, version: '1.0.0' }
       expect((await askAdmin(mirror, '/refresh', { method: 'POST', body })).json.code).toBe('ACCEPT_REQUIRED')
       expect(await readServed(mirror)).toEqual(recording.data)
@@ -78,7 +80,7 @@ describe.each(cases)(
         objects(request, response.setHeader('date', new Date(now()).toUTCString()))
       })
       await using fleet = await TestFleet.open(s3)
-      const directory = join(stage.folder.path, 'bucket')
+      const directory = join(stage.directory.path, 'bucket')
       for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
         if (!entry.isFile()) continue
         const file = join(entry.parentPath, entry.name)

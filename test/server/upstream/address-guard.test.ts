@@ -82,7 +82,7 @@ const loopbackForms = [
 test.each(loopbackForms)('the loopback address https://%s is blocked before a socket opens', async (host) => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(undefined)
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${host}:${server.port}/x`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${host}:${server.port}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(error.message).toMatch(/allowPrivateAddresses/)
   expect(server.sockets.size + server.requests.length).toBe(0)
@@ -112,7 +112,7 @@ test.each([
 test.each(['0.0.0.0', '0'])('no connection is made to https://%s, even with allowPrivateAddresses', async (host) => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(undefined, { allowPrivateAddresses: true })
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${host}:${server.port}/x`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${host}:${server.port}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(server.sockets.size + server.requests.length).toBe(0)
 })
@@ -125,7 +125,7 @@ test.each(loopbackForms)('a redirect to the loopback address %s is blocked', asy
     response.writeHead(302, { location }).end()
   })
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/x`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/x`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(server.requests.length).toBe(1)
   expect(inner.sockets.size + inner.requests.length).toBe(0)
@@ -134,7 +134,7 @@ test.each(loopbackForms)('a redirect to the loopback address %s is blocked', asy
 test("an origin's configured private address is not allowed for other hosts", async () => {
   await using server = await startServer((_request, response) => response.end('secret'))
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://127.0.0.1:${server.port}/`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://127.0.0.1:${server.port}/`)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
 })
 
@@ -142,7 +142,7 @@ test('allowPrivateAddresses allows private addresses, both as literals and throu
   await using server = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(undefined, { allowPrivateAddresses: true })
   for (const host of ['127.0.0.1', 'localhost']) {
-    const response = await client.fetchDocument(documentRequest(`https://${host}:${server.port}/`))
+    const response = await client.fetchMetadata(documentRequest(`https://${host}:${server.port}/`))
     expect(response.status).toBe(200)
   }
 })
@@ -155,7 +155,7 @@ test.each([
 ])('the URL %s is blocked for its scheme or embedded credentials', async (url, reason) => {
   await using server = await startServer((_request, response) => response.end())
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(error.code).toBe('UPSTREAM_REFUSED')
   expect(error.message).toContain(reason)
   expect(error.message).not.toContain('secret')
@@ -167,7 +167,7 @@ test.each(['http://registry.test.example/', 'https://a:b@registry.test.example/'
   async (location) => {
     await using server = await startServer((_request, response) => response.writeHead(302, { location }).end())
     await using client = await startClient(server)
-    const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/x`)))
+    const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/x`)))
     expect(error.code).toBe('UPSTREAM_REFUSED')
   },
 )
@@ -179,10 +179,10 @@ test('allowedHosts limits requests and redirects to the listed hosts and the ori
   })
   const options = { allowPrivateAddresses: true, allowedHosts: ['*.test.example', '127.0.0.1'] }
   await using client = await startClient(server, options)
-  expect((await client.fetchDocument(documentRequest(`https://${origin}/`))).status).toBe(200)
-  expect((await client.fetchDocument(documentRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(`https://${origin}/`))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
   for (const url of [`https://localhost:${server.port}/`, `https://${origin}/away`, 'https://test.example/']) {
-    const error = await failureOf(client.fetchDocument(documentRequest(url)))
+    const error = await failureOf(client.fetchMetadata(documentRequest(url)))
     expect(error.code).toBe('UPSTREAM_REFUSED')
     expect(error.message).toContain('allowedHosts')
   }
@@ -195,7 +195,7 @@ test("with an address override, SNI, Host and the certificate check still use th
     response.end('{}')
   })
   await using client = await startClient(server)
-  await client.fetchDocument(documentRequest(`https://${origin}/x`))
+  await client.fetchMetadata(documentRequest(`https://${origin}/x`))
   expect(server.requests[0]?.headers.host).toBe(origin)
   expect(servernames).toEqual([origin])
 
@@ -203,7 +203,7 @@ test("with an address override, SNI, Host and the certificate check still use th
     certificateNames: ['127.0.0.1'],
   })
   await using other = await startClient(impostor)
-  const error = await failureOf(other.fetchDocument(documentRequest(`https://${origin}/x`)))
+  const error = await failureOf(other.fetchMetadata(documentRequest(`https://${origin}/x`)))
   expect(error.code).toBe('UPSTREAM_TLS')
 })
 
@@ -213,5 +213,5 @@ test('an address override that is a host name may resolve to a private address',
     hostname: 'cdn.test.example' as Hostname,
     address: { host: 'localhost', port: server.port },
   })
-  expect((await client.fetchDocument(documentRequest('https://cdn.test.example/'))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest('https://cdn.test.example/'))).status).toBe(200)
 })

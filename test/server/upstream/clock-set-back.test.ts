@@ -15,9 +15,9 @@ test('setting the clock back does not prolong a rate limit pause', async () => {
     else response.end('{}')
   })
   await using client = await startClient(server, { now: () => nowMs })
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_RATE_LIMITED')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_RATE_LIMITED')
   nowMs -= 3_600_000
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
 })
 
 test('a clock that is set back does not keep an old discovery document in use', async () => {

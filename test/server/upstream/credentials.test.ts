@@ -10,7 +10,7 @@ test("the origin's token is sent only to its own host, not to the target of a re
     response.writeHead(302, { location: `https://${cdn}:${away.port}/file` }).end(),
   )
   await using client = await startClient(server, { token: () => 'origin-token', allowPrivateAddresses: true })
-  await client.fetchDocument(documentRequest(`https://${origin}/x`))
+  await client.fetchMetadata(documentRequest(`https://${origin}/x`))
   const stream = await client.openArchive(archiveRequest(`https://${origin}/x.zip`))
   for await (const _ of stream);
   expect(server.requests.map((request) => request.headers.authorization)).toEqual(Array(2).fill('Bearer origin-token'))
@@ -24,7 +24,7 @@ test("a host's credentials are not sent to another port of that host", async () 
     hosts: new Map([[cdn, { token: 'for-443' }]]),
     allowPrivateAddresses: true,
   })
-  await client.fetchDocument(documentRequest(`https://${cdn}:${other.port}/`))
+  await client.fetchMetadata(documentRequest(`https://${cdn}:${other.port}/`))
   expect(other.requests[0]?.headers.authorization).toBeUndefined()
 })
 
@@ -38,7 +38,7 @@ test('a trusted service host gets the token of the origin until the first redire
     else response.end('{}')
   })
   await using client = await startClient(undefined, { token: () => 'origin-token', allowPrivateAddresses: true })
-  await client.fetchDocument(documentRequest(`https://${cdn}:${service.port}/start`, { trusted: true }))
+  await client.fetchMetadata(documentRequest(`https://${cdn}:${service.port}/start`, { trusted: true }))
   expect(service.requests.map(({ url, headers }) => [url, headers.authorization])).toEqual([
     ['/start', 'Bearer origin-token'],
     ['/second', 'Bearer origin-token'],
@@ -57,7 +57,7 @@ test('per-host credentials are sent to exactly that host, even after a redirect'
     allowPrivateAddresses: true,
     hosts: new Map([[`${cdn}:${away.port}`, { basic: 'user:pass:word' }]]),
   })
-  await client.fetchDocument(documentRequest(`https://${origin}/`))
+  await client.fetchMetadata(documentRequest(`https://${origin}/`))
   expect(server.requests[0]?.headers.authorization).toBe('Bearer origin-token')
   expect(away.requests[0]?.headers.authorization).toBe(`Basic ${Buffer.from('user:pass:word').toString('base64')}`)
 })
@@ -72,16 +72,16 @@ test('no credential is sent after a redirect from https to http', async () => {
     allowPrivateAddresses: true,
     hosts: new Map([[`localhost:${plain.port}`, { token: 'plain-token' }]]),
   })
-  await client.fetchDocument(documentRequest(`https://${origin}/`))
+  await client.fetchMetadata(documentRequest(`https://${origin}/`))
   expect(plain.requests[0]?.headers.authorization).toBeUndefined()
-  await client.fetchDocument(documentRequest(`http://localhost:${plain.port}/`))
+  await client.fetchMetadata(documentRequest(`http://localhost:${plain.port}/`))
   expect(plain.requests[1]?.headers.authorization).toBe('Bearer plain-token')
 })
 
 test('errors and their causes reveal neither the token nor the query of a signed URL', async () => {
   await using server = await startServer((request) => request.socket.destroy())
   await using client = await startClient(server, { token: () => 'origin-token' })
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/x?signature=secret-query`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/x?signature=secret-query`)))
   expect(error.is('UPSTREAM_UNREACHABLE') && error.fields).toEqual({ host: origin, upstreamUrl: `https://${origin}/x` })
   const everything = inspect(error, { depth: 20, showHidden: true })
   expect(everything).not.toContain('origin-token')

@@ -15,7 +15,7 @@ test.each([false, true])('response headers of 100 kB are accepted (through a pro
   await using proxy = await startProxy(server.port)
   const settings = { httpsProxy: `http://localhost:${proxy.port}`, noProxy: '' }
   await using client = await (isProxied ? startClient(undefined, { proxy: settings }) : startClient(server))
-  expect((await client.fetchDocument(documentRequest(`https://${origin}/`))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(`https://${origin}/`))).status).toBe(200)
 })
 
 test.each([
@@ -31,7 +31,7 @@ test.each([
     response.writeHead(200, { 'content-encoding': encoding }).end(body),
   )
   await using client = await startClient(server)
-  const response = await client.fetchDocument(documentRequest(url))
+  const response = await client.fetchMetadata(documentRequest(url))
   expect(response.body.toString()).toBe(text)
   expect(server.requests[0]?.headers['accept-encoding']).toBe('gzip')
   expect(client.observed.received).toBe(body.length)
@@ -46,7 +46,7 @@ test.each([
     response.writeHead(200, { 'content-encoding': encoding }).end(body),
   )
   await using client = await startClient(server)
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_INVALID')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_INVALID')
   expect(server.requests.length).toBe(1)
 })
 
@@ -57,7 +57,7 @@ test('a gzip bomb is stopped at the limit on decoded bytes', async () => {
   )
   await using client = await startClient(server)
   const before = process.memoryUsage().rss
-  const error = await failureOf(client.fetchDocument(documentRequest(url, { maxBytes: 1_000_000 })))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url, { maxBytes: 1_000_000 })))
   expect(error.is('UPSTREAM_TOO_LARGE') && error.fields.maxBytes).toBe(1_000_000)
   expect(process.memoryUsage().rss - before).toBeLessThan(60_000_000)
 })
@@ -69,7 +69,7 @@ test.each([true, false])('an endless response is stopped at the size limit (leng
     response.on('close', () => clearInterval(timer))
   })
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(url, { maxBytes: 100_000 })))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url, { maxBytes: 100_000 })))
   expect(error.code).toBe('UPSTREAM_TOO_LARGE')
   await expect.poll(() => server.sockets.size).toBe(0)
 })
@@ -79,7 +79,7 @@ test.each([400, 401, 403, 404, 410])(
   async (status) => {
     await using server = await startServer((_request, response) => response.writeHead(status).end('{"errors":["no"]}'))
     await using client = await startClient(server)
-    const response = await client.fetchDocument(documentRequest(url))
+    const response = await client.fetchMetadata(documentRequest(url))
     expect([response.status, response.body.toString(), response.mediaType]).toEqual([status, '{"errors":["no"]}', ''])
   },
 )
@@ -87,7 +87,7 @@ test.each([400, 401, 403, 404, 410])(
 test('the oversized body of an error response is truncated to 64 KiB', async () => {
   await using server = await startServer((_request, response) => response.writeHead(404).end('x'.repeat(300_000)))
   await using client = await startClient(server)
-  const response = await client.fetchDocument(documentRequest(url))
+  const response = await client.fetchMetadata(documentRequest(url))
   expect([response.status, response.body.length]).toEqual([404, 65_536])
 })
 
@@ -97,9 +97,9 @@ test.each([408, 500, 502, 503, 504])('a transient %i response is retried', async
     else response.end('{}')
   })
   await using client = await startClient(server)
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
   expect(client.observed.retried).toEqual(['status'])
-  expect(client.observed.answered.map(({ status }) => status)).toEqual([status, 200])
+  expect(client.observed.responses.map(({ status }) => status)).toEqual([status, 200])
 })
 
 test("a persistent 503 fails after all retries, with the upstream's status and sanitized message", async () => {
@@ -109,7 +109,7 @@ test("a persistent 503 fails after all retries, with the upstream's status and s
       .end('{"errors":["down\\u0000for\\n\\u001b[31mrepair"]}'),
   )
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(error.is('UPSTREAM_STATUS') && error.fields).toEqual({
     host: origin,
     upstreamUrl: url,
@@ -122,7 +122,7 @@ test("a persistent 503 fails after all retries, with the upstream's status and s
 test('a 501 response is not retried', async () => {
   await using server = await startServer((_request, response) => response.writeHead(501).end())
   await using client = await startClient(server)
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
   expect(server.requests.length).toBe(1)
 })
 
@@ -134,7 +134,7 @@ test('a truncated response and a broken connection are retried', async () => {
     return setTimeout(() => response.destroy(), 50)
   })
   await using client = await startClient(server)
-  expect((await client.fetchDocument(documentRequest(url))).body.toString()).toBe('{}')
+  expect((await client.fetchMetadata(documentRequest(url))).body.toString()).toBe('{}')
   expect(client.observed.retried).toEqual(['connection', 'torn'])
 })
 
@@ -148,7 +148,7 @@ test('a truncated gzip response without Content-Length is retried', async () => 
     response.end(whole ? body : body.subarray(0, 40))
   })
   await using client = await startClient(server)
-  expect((await client.fetchDocument(documentRequest(url))).body.toString()).toBe(text)
+  expect((await client.fetchMetadata(documentRequest(url))).body.toString()).toBe(text)
 })
 
 test('a response that takes four seconds is awaited without a second request', async () => {
@@ -156,7 +156,7 @@ test('a response that takes four seconds is awaited without a second request', a
     setTimeout(() => response.end('{}'), 4_200)
   })
   await using client = await startClient(server, { idleTimeoutMs: 30_000 })
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
   expect(server.requests.length).toBe(1)
 })
 
@@ -165,7 +165,7 @@ test('a request that gets no response is retried after the idle timeout', async 
     if (server.requests.length > 1) response.end('{}')
   })
   await using client = await startClient(server, { idleTimeoutMs: 300 })
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
   expect(client.observed.retried).toEqual(['timeout'])
 })
 
@@ -175,14 +175,14 @@ test('a response whose body stalls is retried', async () => {
     else response.writeHead(200, { 'content-length': '100' }).write('{')
   })
   await using client = await startClient(server, { idleTimeoutMs: 300 })
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
   expect(client.observed.retried).toEqual(['timeout'])
 })
 
 test("the caller's deadline ends the request with UPSTREAM_TIMEOUT, and closes the connection", async () => {
   await using server = await startServer(() => undefined)
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(url, { ms: 300 })))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url, { ms: 300 })))
   expect(error.code).toBe('UPSTREAM_TIMEOUT')
   await expect.poll(() => server.sockets.size).toBe(0)
 })
@@ -191,7 +191,7 @@ test("the caller's deadline also interrupts the wait between retries", async () 
   await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '6' }).end())
   await using client = await startClient(server)
   const deadline = new AbortController()
-  const failure = failureOf(client.fetchDocument({ ...documentRequest(url), signal: deadline.signal }))
+  const failure = failureOf(client.fetchMetadata({ ...documentRequest(url), signal: deadline.signal }))
   await expect.poll(() => client.observed.retried).not.toEqual([])
   deadline.abort(new DOMException('too late', 'TimeoutError'))
   const error = await Promise.race([failure, new Promise((resolve) => setImmediate(resolve, 'still waiting'))])
@@ -203,7 +203,7 @@ test('a request that a shutdown aborts fails with SHUTTING_DOWN', async () => {
   await using client = await startClient(server)
   const stop = new AbortController()
   const stopping = new MirrorError('SHUTTING_DOWN', 'stopping', {})
-  const failure = failureOf(client.fetchDocument({ ...documentRequest(url), signal: stop.signal }))
+  const failure = failureOf(client.fetchMetadata({ ...documentRequest(url), signal: stop.signal }))
   await expect.poll(() => server.requests.length).toBe(1)
   stop.abort(stopping)
   expect(await failure).toBe(stopping)
@@ -214,19 +214,19 @@ test('closing the origin client ends running requests, and rejects new requests'
     if (request.url === '/doc') response.writeHead(200).write('{')
   })
   await using client = await startClient(server)
-  const running = [client.fetchDocument(documentRequest(url)), client.fetchDocument(documentRequest(`${url}2`))]
+  const running = [client.fetchMetadata(documentRequest(url)), client.fetchMetadata(documentRequest(`${url}2`))]
   const failures = Promise.all(running.map(failureOf))
   await expect.poll(() => server.requests.length).toBe(2)
   await client.close()
   expect((await failures).map(({ code }) => code)).toEqual(['SHUTTING_DOWN', 'SHUTTING_DOWN'])
   await expect.poll(() => server.sockets.size).toBe(0)
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('SHUTTING_DOWN')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('SHUTTING_DOWN')
 })
 
 test('a refused connection fails with UPSTREAM_UNREACHABLE after all retries', async () => {
   await using server = await startServer(() => undefined)
   await using client = await startClient({ ...server, port: await freePort() })
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(error.code).toBe('UPSTREAM_UNREACHABLE')
   expect(error.message).toContain('ECONNREFUSED')
   expect(client.observed.retried).toEqual(['connection', 'connection'])
@@ -234,7 +234,7 @@ test('a refused connection fails with UPSTREAM_UNREACHABLE after all retries', a
 
 test('an invalid URL fails with UPSTREAM_INVALID', async () => {
   await using client = await startClient(undefined)
-  expect((await failureOf(client.fetchDocument(documentRequest('providers/x')))).code).toBe('UPSTREAM_INVALID')
+  expect((await failureOf(client.fetchMetadata(documentRequest('providers/x')))).code).toBe('UPSTREAM_INVALID')
 })
 
 test('the concurrency setting limits the connections to a host', async () => {
@@ -244,7 +244,7 @@ test('the concurrency setting limits the connections to a host', async () => {
     setTimeout(() => response.end('{}'), 20)
   })
   await using client = await startClient(server, { concurrency: 3 })
-  await Promise.all(Array.from({ length: 20 }, () => client.fetchDocument(documentRequest(url))))
+  await Promise.all(Array.from({ length: 20 }, () => client.fetchMetadata(documentRequest(url))))
   expect(most).toBe(3)
 })
 
@@ -253,10 +253,10 @@ test('a JSON response over 8 MB is accepted only if it is pruned to its top leve
   await using server = await startServer((_request, response) => response.end(body))
   await using client = await startClient(server)
   const request = documentRequest(url, { maxBytes: 10_000_000, ms: 60_000 })
-  expect(String((await client.fetchDocument({ ...request, outlineDepth: 1 })).body)).toBe(
+  expect(String((await client.fetchMetadata({ ...request, outlineDepth: 1 })).body)).toBe(
     '{"version":"1.0.0","root":{}}',
   )
-  expect(await failureOf(client.fetchDocument(request))).toMatchObject({ fields: { maxBytes: 8_000_000 } })
+  expect(await failureOf(client.fetchMetadata(request))).toMatchObject({ fields: { maxBytes: 8_000_000 } })
 })
 
 test('large responses release their memory reservation, whether they are read or rejected', async () => {
@@ -267,7 +267,7 @@ test('large responses release their memory reservation, whether they are read or
       .end(request.url === '/doc' ? body : gzipSync(Buffer.alloc(300_000))),
   )
   await using client = await startClient(server)
-  const fetch = (path: string) => client.fetchDocument(documentRequest(url + path, { maxBytes: 8_000_000, ms: 60_000 }))
+  const fetch = (path: string) => client.fetchMetadata(documentRequest(url + path, { maxBytes: 8_000_000, ms: 60_000 }))
   const codes = await Promise.all(Array.from({ length: 5 }, async () => (await failureOf(fetch(''))).code))
   expect(codes).toEqual(Array(5).fill('UPSTREAM_TOO_LARGE'))
   await expect(Promise.all(Array.from({ length: 5 }, () => fetch('/small')))).resolves.toHaveLength(5)

@@ -37,10 +37,10 @@ const responses: [string, Handler][] = [
 test.each(responses)('the count of in-flight upstream requests returns to zero after %s', async (_, handler) => {
   await using server = await startServer(handler)
   await using client = await startClient(server, { retries: 1 })
-  await client.fetchDocument(documentRequest(url)).catch(() => undefined)
+  await client.fetchMetadata(documentRequest(url)).catch(() => undefined)
   const reading = async () => readArchive(await client.openArchive(archiveRequest(url)))
   await reading().catch(() => undefined)
-  expect(client.observed.answered.length).toBeGreaterThan(0)
+  expect(client.observed.responses.length).toBeGreaterThan(0)
   await expect.poll(() => client.observed.inFlight).toBe(0)
 })
 
@@ -53,9 +53,9 @@ test('an upstream request counts as in flight until its body is abandoned, rejec
   expect(client.observed.inFlight).toBe(1)
   for await (const _ of stream) break
   await expect.poll(() => client.observed.inFlight).toBe(0)
-  await failureOf(client.fetchDocument(documentRequest(url, { maxBytes: 10 })))
+  await failureOf(client.fetchMetadata(documentRequest(url, { maxBytes: 10 })))
   await expect.poll(() => client.observed.inFlight).toBe(0)
   await using impatient = await startClient(server, { retries: 0, idleTimeoutMs: 300 })
-  await failureOf(impatient.fetchDocument(documentRequest(url)))
+  await failureOf(impatient.fetchMetadata(documentRequest(url)))
   await expect.poll(() => impatient.observed.inFlight).toBe(0)
 })

@@ -41,7 +41,7 @@ describe('nonstandard HTTP responses', () => {
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
     await using client = await startClient(undefined, { address, concurrency: 1, retries: 0 })
-    for (const _ of [1, 2]) expect((await client.fetchDocument(documentRequest(url))).body.toString()).toBe('{}')
+    for (const _ of [1, 2]) expect((await client.fetchMetadata(documentRequest(url))).body.toString()).toBe('{}')
     expect(opened).toBe(connections)
   })
 
@@ -50,7 +50,7 @@ describe('nonstandard HTTP responses', () => {
     async (response) => {
       await using server = await startServer(({ socket }) => socket.write(response))
       await using client = await startClient(server, { retries: 0 })
-      expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
+      expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
     },
   )
 
@@ -102,9 +102,9 @@ describe('TLS', () => {
     const pinned = { ...ca, issue: async () => issued }
     await using server = await startServer((_, response) => response.end('{}'), { authority: pinned })
     await using client = await startClient(server, { ca: [issued.cert] })
-    expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+    expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
     await using stranger = await startClient(server, { ca: [sibling.cert] })
-    expect((await failureOf(stranger.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+    expect((await failureOf(stranger.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
   })
 
   test('a server without secure renegotiation requires allowLegacyTls, which the error names', async () => {
@@ -117,7 +117,7 @@ describe('TLS', () => {
     const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
     const failureWith = async (allowLegacyTls: boolean) => {
       await using client = await startClient(undefined, { address, allowLegacyTls, retries: 0 })
-      return (await failureOf(client.fetchDocument(documentRequest(url)))).message
+      return (await failureOf(client.fetchMetadata(documentRequest(url)))).message
     }
     expect(await failureWith(false)).toMatch(/RFC 5746.*upstream\.allowLegacyTls/)
     expect(await failureWith(true)).toContain('access denied')

@@ -42,7 +42,7 @@ export class MemoryOriginClient implements OriginClient {
     return this.requests.filter((request) => String(request.url) === url).length
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
     this.requests.push(request)
     this.inFlight++
     this.maxInFlight = Math.max(this.maxInFlight, this.inFlight)

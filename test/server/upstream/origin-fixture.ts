@@ -62,7 +62,7 @@ export async function startServer(
 }
 
 export interface Observed {
-  answered: { host: string; status: number | 'error' }[]
+  responses: { host: string; status: number | 'error' }[]
   /** Requests whose responses are not complete. */
   inFlight: number
   received: number
@@ -76,7 +76,7 @@ export async function startClient(
   server: TestServer | undefined,
   overrides: Partial<OriginClientOptions> = {},
 ): Promise<TestClient> {
-  const observed: Observed = { answered: [], inFlight: 0, received: 0, retried: [] }
+  const observed: Observed = { responses: [], inFlight: 0, received: 0, retried: [] }
   const client = createOriginClient({
     hostname: origin as Hostname,
     ...(server && { address: { host: '127.0.0.1', port: server.port } }),
@@ -97,7 +97,7 @@ export async function startClient(
       sending: (_host, change) => {
         observed.inFlight += change
       },
-      answered: (host, status) => observed.answered.push({ host, status }),
+      responded: (host, status) => observed.responses.push({ host, status }),
       received: (_host, bytes) => {
         observed.received += bytes
       },
@@ -108,7 +108,7 @@ export async function startClient(
   })
   return {
     observed,
-    fetchDocument: (request) => client.fetchDocument(request),
+    fetchMetadata: (request) => client.fetchMetadata(request),
     openArchive: (request) => client.openArchive(request),
     close: () => client.close(),
     [Symbol.asyncDispose]: () => client.close(),

@@ -22,7 +22,7 @@ let states: OriginStates
 beforeEach(() => {
   now = Date.parse('2026-12-01T10:00:00Z')
   const keys = Object.keys(origins)
-  states = new OriginStates({ origins, keyOf: (hostname) => findOriginKey(keys, hostname), now: () => now })
+  states = new OriginStates({ origins, findOriginKey: (hostname) => findOriginKey(keys, hostname), now: () => now })
 })
 
 const registry = () => states.list([])[0]
@@ -38,25 +38,25 @@ describe('origin health', () => {
   })
 
   it('an origin is healthy after any response, even "not found"', () => {
-    const recorder = states.watch('registry.example.test')
+    const recorder = states.getRecorder('registry.example.test')
     recorder.failed(new MirrorError('PROVIDER_NOT_FOUND', 'it is not there', { address: 'a/b/c' }))
     expect(registry()).toMatchObject({ health: 'well', lastAnswerAt: '2026-12-01T10:00:00.000Z', lastError: null })
   })
 
   it('an origin is failing after an outage, and keeps its last error after it recovers', () => {
-    const recorder = states.watch('registry.example.test')
-    recorder.answered()
+    const recorder = states.getRecorder('registry.example.test')
+    recorder.responded()
     now += 5_000
     recorder.failed(down)
     const lastError = { at: '2026-12-01T10:00:05.000Z', error: down.message, code: 'UPSTREAM_UNREACHABLE' }
     expect(registry()).toMatchObject({ health: 'failing', lastAnswerAt: '2026-12-01T10:00:00.000Z', lastError })
     now += 5_000
-    recorder.answered()
+    recorder.responded()
     expect(registry()).toMatchObject({ health: 'well', lastAnswerAt: '2026-12-01T10:00:10.000Z', lastError })
   })
 
   it('a failing origin shows when it will be retried', () => {
-    states.watch('registry.example.test').failed(down)
+    states.getRecorder('registry.example.test').failed(down)
     states.postpone('registry.example.test', now + 10_000)
     expect(registry()).toMatchObject({ health: 'failing', retryAt: '2026-12-01T10:00:10.000Z' })
     now += 10_000
@@ -64,25 +64,25 @@ describe('origin health', () => {
   })
 
   it('an origin is backing off until a rate limit ends, even if another request succeeds', () => {
-    const recorder = states.watch('registry.example.test')
+    const recorder = states.getRecorder('registry.example.test')
     recorder.failed(limited)
-    recorder.answered()
+    recorder.responded()
     expect(registry()).toMatchObject({ health: 'backingOff', retryAt: '2026-12-01T10:00:30.000Z' })
     now += 30_000
     expect(registry()).toMatchObject({ health: 'well', retryAt: null })
   })
 
   it("a shutdown or an internal error does not change an origin's health", () => {
-    const recorder = states.watch('registry.example.test')
+    const recorder = states.getRecorder('registry.example.test')
     recorder.failed(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
     recorder.failed(new Error('a bug'))
     expect(registry()).toMatchObject({ health: 'unknown', lastError: null })
   })
 
   it('hosts that match one pattern share a health state, and unconfigured hosts are not tracked', () => {
-    states.watch('a.corp.example').answered()
-    states.watch('b.corp.example').failed(down)
-    states.watch('c.example').failed(down)
+    states.getRecorder('a.corp.example').responded()
+    states.getRecorder('b.corp.example').failed(down)
+    states.getRecorder('c.example').failed(down)
     states.postpone('c.example', now + 1_000)
     expect(states.list([]).map(({ host, health }) => [host, health])).toEqual([
       ['registry.example.test', 'unknown'],

@@ -29,9 +29,9 @@ test.each(['http', 'https'])(
       token: () => 'origin-token',
       proxy: { httpsProxy: `${scheme}://user:p%40ss@localhost:${proxy.port}`, noProxy: '' },
     })
-    expect((await client.fetchDocument(documentRequest(`https://${origin}/away`))).body.toString()).toBe('{}')
+    expect((await client.fetchMetadata(documentRequest(`https://${origin}/away`))).body.toString()).toBe('{}')
     await readArchive(await client.openArchive(archiveRequest(`https://${origin}/x.zip`)))
-    expect(proxy.asked).toEqual([`CONNECT ${origin}:443`, 'CONNECT cdn.test.example:443', `CONNECT ${origin}:443`])
+    expect(proxy.requests).toEqual([`CONNECT ${origin}:443`, 'CONNECT cdn.test.example:443', `CONNECT ${origin}:443`])
     expect(proxy.authorizations).toEqual([basic, basic, basic])
     expect(server.requests.map(({ url, headers }) => [url, headers.host, headers.authorization])).toEqual([
       ['/away', origin, 'Bearer origin-token'],
@@ -49,8 +49,8 @@ test('plain http goes through the http proxy', async () => {
     allowHttp: true,
     proxy: { httpProxy: `user:p%40ss@localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await client.fetchDocument(documentRequest(`http://${origin}/doc`))).status).toBe(200)
-  expect(proxy.asked).toEqual([`GET http://${origin}/doc`])
+  expect((await client.fetchMetadata(documentRequest(`http://${origin}/doc`))).status).toBe(200)
+  expect(proxy.requests).toEqual([`GET http://${origin}/doc`])
   expect(proxy.authorizations).toEqual([basic])
 })
 
@@ -60,9 +60,9 @@ test('metadata and archives go through a SOCKS5 proxy, which resolves the host n
   await using client = await startClient(undefined, {
     proxy: { httpsProxy: `socks5://user:p%40ss@localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await client.fetchDocument(documentRequest(`https://${origin}/doc`))).body.toString()).toBe('{}')
+  expect((await client.fetchMetadata(documentRequest(`https://${origin}/doc`))).body.toString()).toBe('{}')
   await readArchive(await client.openArchive(archiveRequest('https://cdn.test.example:8443/x.zip')))
-  expect(proxy.asked).toEqual([`user:p@ss@${origin}:443`, 'user:p@ss@cdn.test.example:8443'])
+  expect(proxy.requests).toEqual([`user:p@ss@${origin}:443`, 'user:p@ss@cdn.test.example:8443'])
 })
 
 test('an unreachable SOCKS5 proxy fails with UPSTREAM_UNREACHABLE, without revealing its password', async () => {
@@ -70,7 +70,7 @@ test('an unreachable SOCKS5 proxy fails with UPSTREAM_UNREACHABLE, without revea
     retries: 0,
     proxy: { httpsProxy: `socks5://user:planted@localhost:${await freePort()}`, noProxy: '' },
   })
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/doc`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/doc`)))
   expect(error.code).toBe('UPSTREAM_UNREACHABLE')
   expect(inspect(error, { depth: 9 })).not.toContain('planted')
 })
@@ -81,9 +81,9 @@ test('IP addresses and allowedHosts are checked behind a proxy too', async () =>
   const options = { httpsProxy: `http://localhost:${proxy.port}`, noProxy: '' }
   await using client = await startClient(undefined, { proxy: options, allowedHosts: ['cdn.test.example', '0.0.0.0'] })
   for (const host of ['0.0.0.0', '0x0', 'elsewhere.test.example']) {
-    expect((await failureOf(client.fetchDocument(documentRequest(`https://${host}/`)))).code).toBe('UPSTREAM_REFUSED')
+    expect((await failureOf(client.fetchMetadata(documentRequest(`https://${host}/`)))).code).toBe('UPSTREAM_REFUSED')
   }
-  expect(proxy.asked).toEqual([])
+  expect(proxy.requests).toEqual([])
 })
 
 test("the origin's certificate is verified when connecting through a proxy", async () => {
@@ -94,12 +94,12 @@ test("the origin's certificate is verified when connecting through a proxy", asy
   await using client = await startClient(undefined, {
     proxy: { httpsProxy: `http://localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
   await using strict = await startClient(undefined, {
     ca: [],
     proxy: { httpsProxy: `http://localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await failureOf(strict.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+  expect((await failureOf(strict.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
 })
 
 test('an https proxy with an untrusted certificate fails with UPSTREAM_TLS', async () => {
@@ -109,7 +109,7 @@ test('an https proxy with an untrusted certificate fails with UPSTREAM_TLS', asy
     ca: [],
     proxy: { httpsProxy: `https://localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
 })
 
 test.each([
@@ -130,10 +130,10 @@ test.each([
       connectTimeoutMs: 300,
       proxy: { httpsProxy: `http://user:hunter2@localhost:${proxy.port}`, noProxy: '' },
     })
-    const error = await failureOf(client.fetchDocument(documentRequest(url)))
+    const error = await failureOf(client.fetchMetadata(documentRequest(url)))
     expect(error.code).toBe(status === 0 ? 'UPSTREAM_TIMEOUT' : 'UPSTREAM_UNREACHABLE')
     if (status !== 0) expect(error.message).toContain('the proxy')
-    expect(proxy.asked.length).toBe(attempts)
+    expect(proxy.requests.length).toBe(attempts)
     log.error({ err: error }, 'failed')
     const everything = inspect(error, { depth: 20, showHidden: true }) + lines.join('')
     expect(everything).not.toContain('hunter2')
@@ -145,7 +145,7 @@ test('if a proxy refuses connections, the error names it and the proxy environme
   await using client = await startClient(undefined, {
     proxy: { httpsProxy: `http://u:hunter2@localhost:${await freePort()}`, noProxy: '' },
   })
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(error.code).toBe('UPSTREAM_UNREACHABLE')
   expect(error.message).toMatch(/the proxy localhost:\d+ does not accept connections: .*HTTPS_PROXY, then HTTP_PROXY/)
   expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2')
@@ -157,12 +157,12 @@ test('a host in NO_PROXY is reached directly, with address checks', async () => 
   const noProxy = '10.0.0.0/8,.nip.example'
   const options = { httpsProxy: `http://localhost:${proxy.port}`, noProxy: `${noProxy},127.0.0.0/8` }
   await using client = await startClient(undefined, { proxy: options, allowPrivateAddresses: true })
-  expect((await client.fetchDocument(documentRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(`https://127.0.0.1:${server.port}/`))).status).toBe(200)
   await using guarded = await startClient(undefined, { proxy: options })
-  expect((await failureOf(guarded.fetchDocument(documentRequest(`https://localhost:${server.port}/`)))).code).toBe(
+  expect((await failureOf(guarded.fetchMetadata(documentRequest(`https://localhost:${server.port}/`)))).code).toBe(
     'UPSTREAM_REFUSED',
   )
-  expect(proxy.asked).toEqual([])
+  expect(proxy.requests).toEqual([])
 })
 
 test('the configured address of the origin is reached without the proxy', async () => {
@@ -171,8 +171,8 @@ test('the configured address of the origin is reached without the proxy', async 
   await using client = await startClient(server, {
     proxy: { httpsProxy: `http://localhost:${proxy.port}`, noProxy: '' },
   })
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
-  expect(proxy.asked).toEqual([])
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
+  expect(proxy.requests).toEqual([])
 })
 
 test.each([

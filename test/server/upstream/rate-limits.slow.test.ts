@@ -39,7 +39,7 @@ test('after a 429, no path of the host is requested before Retry-After has passe
     else response.end('{}')
   })
   await using client = await startClient(server, { now: () => nowMs })
-  const first = await failureOf(client.fetchDocument(documentRequest(url)))
+  const first = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(first.is('UPSTREAM_RATE_LIMITED') && first.fields).toEqual({
     host: origin,
     upstreamUrl: url,
@@ -48,11 +48,11 @@ test('after a 429, no path of the host is requested before Retry-After has passe
   })
   expect(first.message).toContain('upstream 429')
   nowMs += 29_000
-  const second = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/other`)))
+  const second = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/other`)))
   expect(second.is('UPSTREAM_RATE_LIMITED') && second.fields.retryAfterMs).toBe(1_000)
   expect(server.requests.length).toBe(1)
   nowMs += 1_000
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
 })
 
 test('a request waits out a short Retry-After, and then succeeds', async () => {
@@ -62,7 +62,7 @@ test('a request waits out a short Retry-After, and then succeeds', async () => {
   })
   await using client = await startClient(server)
   const started = performance.now()
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(200)
   expect(performance.now() - started).toBeGreaterThan(900)
   expect(client.observed.retried).toEqual(['rate-limit'])
 })
@@ -70,9 +70,9 @@ test('a request waits out a short Retry-After, and then succeeds', async () => {
 test('a 503 with a long Retry-After fails immediately, and does not block later requests', async () => {
   await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '60' }).end())
   await using client = await startClient(server)
-  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
+  expect((await failureOf(client.fetchMetadata(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
   expect(server.requests.length).toBe(1)
-  await failureOf(client.fetchDocument(documentRequest(url)))
+  await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(server.requests.length).toBe(2)
 })
 
@@ -123,15 +123,15 @@ test('a 403 with remaining quota is returned as a normal response, not a rate li
     response.writeHead(403, { 'x-ratelimit-remaining': '7' }).end(),
   )
   await using client = await startClient(server)
-  expect((await client.fetchDocument(documentRequest(url))).status).toBe(403)
+  expect((await client.fetchMetadata(documentRequest(url))).status).toBe(403)
 })
 
 test("one host's rate limit does not affect another host", async () => {
   await using other = await startServer((_request, response) => response.end('{}'))
   await using server = await startServer((_request, response) => response.writeHead(429, { 'retry-after': '30' }).end())
   await using client = await startClient(server, { allowPrivateAddresses: true })
-  await failureOf(client.fetchDocument(documentRequest(url)))
-  expect((await client.fetchDocument(documentRequest(`https://localhost:${other.port}/`))).status).toBe(200)
+  await failureOf(client.fetchMetadata(documentRequest(url)))
+  expect((await client.fetchMetadata(documentRequest(`https://localhost:${other.port}/`))).status).toBe(200)
 })
 
 test('Retry-After is read as seconds and in all three date formats of HTTP', () => {

@@ -7,7 +7,7 @@ test('redirects are followed, and the response has the final URL', async () => {
     else response.setHeader('content-type', 'Application/JSON; charset=utf-8').end('{"ok":true}')
   })
   await using client = await startClient(server)
-  const response = await client.fetchDocument(documentRequest(`https://${origin}/a`))
+  const response = await client.fetchMetadata(documentRequest(`https://${origin}/a`))
   expect(response.url.href).toBe(`https://${origin}/sub/b?q=1`)
   expect(response.mediaType).toBe('application/json')
   expect(response.body.toString()).toBe('{"ok":true}')
@@ -18,7 +18,7 @@ test('a redirect loop fails as soon as a URL repeats', async () => {
     response.writeHead(302, { location: request.url === '/a' ? '/b' : '/a' }).end(),
   )
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/a`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/a`)))
   expect(error.code).toBe('UPSTREAM_INVALID')
   expect(server.requests.length).toBe(2)
 })
@@ -28,7 +28,7 @@ test('a request fails if it needs more than maxRedirects redirects', async () =>
     response.writeHead(302, { location: `/${server.requests.length}` }).end(),
   )
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument({ ...documentRequest(`https://${origin}/a`), maxRedirects: 3 }))
+  const error = await failureOf(client.fetchMetadata({ ...documentRequest(`https://${origin}/a`), maxRedirects: 3 }))
   expect(error.code).toBe('UPSTREAM_INVALID')
   expect(server.requests.length).toBe(4)
 })
@@ -39,9 +39,9 @@ test('a redirect to an invalid URL fails, and a 300 without Location is returned
     else response.writeHead(300).end('choose')
   })
   await using client = await startClient(server)
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/bad`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/bad`)))
   expect(error.code).toBe('UPSTREAM_INVALID')
-  const response = await client.fetchDocument(documentRequest(`https://${origin}/none`))
+  const response = await client.fetchMetadata(documentRequest(`https://${origin}/none`))
   expect([response.status, response.body.toString()]).toEqual([300, 'choose'])
 })
 
@@ -51,7 +51,7 @@ test('every upstream request has the standard headers, and Terramirror-Hops ends
     else response.end('{}')
   })
   await using client = await startClient(server)
-  await client.fetchDocument({ ...documentRequest(`https://${origin}/a`), hops: ['first', 'second'] })
+  await client.fetchMetadata({ ...documentRequest(`https://${origin}/a`), hops: ['first', 'second'] })
   expect(server.requests.length).toBe(2)
   for (const { headers } of server.requests) {
     expect(headers['user-agent']).toBe('Terramirror/test')
@@ -68,8 +68,8 @@ test('connections are reused after their bodies were read or discarded', async (
   })
   await using client = await startClient(server)
   for (let round = 0; round < 5; round += 1) {
-    await failureOf(client.fetchDocument(documentRequest(`https://${origin}/a`)))
-    await client.fetchDocument(documentRequest(`https://${origin}/b`))
+    await failureOf(client.fetchMetadata(documentRequest(`https://${origin}/a`)))
+    await client.fetchMetadata(documentRequest(`https://${origin}/b`))
   }
   expect(server.requests.length).toBe(10)
   // undici frees a connection shortly after the end of a body, so the next request may open a second one.

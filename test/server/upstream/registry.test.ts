@@ -42,10 +42,10 @@ function request(signal = AbortSignal.timeout(10_000)) {
 
 function query(
   platforms: readonly string[],
-  options: { spelling?: string; extend?: boolean; patience?: AbortSignal } = {},
+  options: { spelling?: string; includeUnlistedPlatforms?: boolean; softDeadline?: AbortSignal } = {},
 ) {
-  const { spelling = '1.0.0', extend = true, patience = AbortSignal.timeout(5_000) } = options
-  return { address: ADDRESS, spelling, platforms: platforms.map(parsePlatform), extend, patience }
+  const { spelling = '1.0.0', includeUnlistedPlatforms = true, softDeadline = AbortSignal.timeout(5_000) } = options
+  return { address: ADDRESS, spelling, platforms: platforms.map(parsePlatform), includeUnlistedPlatforms, softDeadline }
 }
 
 function documentUrl(platform: string, spelling = '1.0.0'): string {
@@ -359,7 +359,7 @@ describe('platforms that are listed only in SHA256SUMS', () => {
     const { client, upstream } = setUp()
     publish(client, ['linux_amd64', 'openbsd_amd64'])
     publishSums(client, ['linux_amd64', 'openbsd_amd64'])
-    const metadata = await upstream.release(query(['linux_amd64'], { extend: false }), request())
+    const metadata = await upstream.release(query(['linux_amd64'], { includeUnlistedPlatforms: false }), request())
     expect(kinds(metadata)).toEqual({ linux_amd64: 'published' })
     expect(client.count(documentUrl('openbsd_amd64'))).toBe(0)
   })
@@ -371,7 +371,7 @@ describe('platforms that are listed only in SHA256SUMS', () => {
     publishSums(client, ['linux_amd64', 'openbsd_amd64', 'solaris_amd64'])
     client.on(documentUrl('darwin_arm64'), hang)
     client.on(documentUrl('solaris_amd64'), hang)
-    const requested = query(['darwin_arm64', 'linux_amd64'], { patience: softDeadline.signal })
+    const requested = query(['darwin_arm64', 'linux_amd64'], { softDeadline: softDeadline.signal })
     const metadata = upstream.release(requested, request())
     await expect.poll(() => client.count(documentUrl('openbsd_amd64'))).toBe(1)
     await expect.poll(() => client.inFlight).toBe(2)
@@ -420,7 +420,7 @@ describe('deadlines for release metadata', () => {
     client.on(documentUrl('darwin_arm64'), hang)
     client.on(SUMS, () => slowSums.promise)
     client.on(SIGNATURE, { body: 'sig' })
-    const requested = query(['darwin_arm64', 'linux_amd64'], { patience: softDeadline.signal })
+    const requested = query(['darwin_arm64', 'linux_amd64'], { softDeadline: softDeadline.signal })
     const metadata = upstream.release(requested, request())
     await expect.poll(() => client.count(SIGNATURE)).toBe(1)
     await expect.poll(() => client.inFlight).toBe(2)

@@ -18,7 +18,10 @@ function open(name: ProgramName, files: Record<string, string | Buffer | object>
   return {
     versions: async () => (await upstream.versions(address, request)).versions.map(({ version }) => version),
     release: (spelling: string) =>
-      upstream.release({ address, spelling, platforms: [], extend: true, patience: request.signal }, request),
+      upstream.release(
+        { address, spelling, platforms: [], includeUnlistedPlatforms: true, softDeadline: request.signal },
+        request,
+      ),
   }
 }
 

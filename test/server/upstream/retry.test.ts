@@ -18,8 +18,8 @@ function createRetries(options: Partial<RetryOptions>): Retries {
     url,
     signal: new AbortController().signal,
     retries: 2,
-    patienceMs: 0,
-    observer: { sending: () => {}, answered: () => {}, received: () => {}, retried: () => {} },
+    maxWaitMs: 0,
+    observer: { sending: () => {}, responded: () => {}, received: () => {}, retried: () => {} },
     log: silentLog(),
     random: () => 0,
     ...options,
@@ -54,7 +54,7 @@ test('the abort signal ends the retries for an unreachable upstream', async () =
     signal: stop.signal,
     persistMs: 30_000,
     observer: {
-      ...{ sending: () => {}, answered: () => {}, received: () => {} },
+      ...{ sending: () => {}, responded: () => {}, received: () => {} },
       retried: () => attempt.mock.calls.length === 5 && stop.abort(stopping),
     },
   })

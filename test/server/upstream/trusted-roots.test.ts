@@ -12,7 +12,7 @@ const url = `https://${origin}/doc`
 test('a private CA is untrusted by default, and the error names the host and the caFile setting', async () => {
   await using server = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(server, { ca: [] })
-  const error = await failureOf(client.fetchDocument(documentRequest(url)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(url)))
   expect(error.code).toBe('UPSTREAM_TLS')
   expect(error.message).toContain('certificate')
   expect(error.message).toContain(origin)
@@ -31,10 +31,10 @@ test("a host's own CA is trusted alongside the other CAs, and only for that host
     hosts: new Map([[`localhost:${inner.port}`, { ca: (await testAuthority()).caPem }]]),
   })
   for (const { port } of [inner, outer]) {
-    expect((await client.fetchDocument(documentRequest(`https://localhost:${port}/`))).status).toBe(200)
+    expect((await client.fetchMetadata(documentRequest(`https://localhost:${port}/`))).status).toBe(200)
   }
   // The CA of one host does not apply to other names of the same server.
-  const error = await failureOf(client.fetchDocument(documentRequest(`https://127.0.0.1:${inner.port}/`)))
+  const error = await failureOf(client.fetchMetadata(documentRequest(`https://127.0.0.1:${inner.port}/`)))
   expect(error.code).toBe('UPSTREAM_TLS')
 })
 
@@ -48,7 +48,7 @@ test.each(['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE'])('the CAs in %s are trusted',
   const script = `
     const { startClient, documentRequest } = await import(${JSON.stringify(new URL('origin-fixture.ts', import.meta.url).href)})
     const client = await startClient(undefined, { allowPrivateAddresses: true })
-    console.log((await client.fetchDocument(documentRequest('https://localhost:${server.port}/'))).status)
+    console.log((await client.fetchMetadata(documentRequest('https://localhost:${server.port}/'))).status)
     await client.close()`
   const child = promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], {
     env: { ...process.env, [variable]: pem },

@@ -100,7 +100,7 @@ export const DOCUMENT_ROWS: readonly ProtocolRow[] = [
       for (const version of ['1.1.0', '1.1.0+b1', '1.1.0+b2']) await setup.publish({ provider, version })
       expect(await setup.versions(provider)).toEqual(['1.1.0', '1.1.0+b1', '1.1.0+b2'])
       await setup.install(provider, '1.1.0+b1')
-      const literal = () => setup.mirror.ask(`/providers/registry.example.test/${provider}/1.1.0+b1.json`)
+      const literal = () => setup.mirror.request(`/providers/registry.example.test/${provider}/1.1.0+b1.json`)
       const encoded = () => setup.mirror.version(provider, '1.1.0+b1')
       // The h1 of the installed archive may appear between two responses.
       await expect.poll(async () => (await literal()).body.equals((await encoded()).body)).toBe(true)

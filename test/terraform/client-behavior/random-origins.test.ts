@@ -39,8 +39,8 @@ test('the mirror serves metadata that all clients can read, even for randomly ma
 
 test('an address with a plus sign gets 404 for index.json, and an empty VERSION.json', async () => {
   for (const path of [`${STRICT_HOST}/ac+me/widget`, `${STRICT_HOST}/acme/wid%2Bget`, `${STRICT_HOST}/+/+`]) {
-    expect((await mirror.ask(`/providers/${path}/index.json`)).status).toBe(404)
-    const response = await mirror.ask(`/providers/${path}/1.0.0.json`)
+    expect((await mirror.request(`/providers/${path}/index.json`)).status).toBe(404)
+    const response = await mirror.request(`/providers/${path}/1.0.0.json`)
     expect(readDocument(response, VersionDocument)).toEqual({ archives: {} })
   }
 })
@@ -52,14 +52,14 @@ async function expectValidMetadata(random: RandomProvider): Promise<void> {
   using _ = origin.fault({ kind: 'versions', provider: provider.replace(`${STRICT_HOST}/`, '') }, { body })
 
   const base = `/providers/${provider.split('/').map(encodeURIComponent).join('/')}`
-  const listed = Object.keys(readDocument(await mirror.ask(`${base}/index.json`), IndexDocument).versions)
+  const listed = Object.keys(readDocument(await mirror.request(`${base}/index.json`), IndexDocument).versions)
   seen.versions += listed.length
-  const { versions } = readDocument(await mirror.ask(`/v1${base}/versions`), VersionsDocument)
+  const { versions } = readDocument(await mirror.request(`/v1${base}/versions`), VersionsDocument)
   expect(versions.map(({ version }) => version)).toEqual(listed)
   const known = new Set([...listed, ...[...published.keys()].map((key) => key.split(' ')[0] ?? '')])
   const read = async (version: string): Promise<void> => {
     const document = `${base}/${encodeURIComponent(version)}.json`
-    const archives = readPackages(await mirror.ask(document))
+    const archives = readPackages(await mirror.request(document))
     for (const [platform, { hashes }] of Object.entries(archives)) {
       expect(published.get(`${version} ${platform}`)).toContain(hashes[0])
     }
@@ -96,7 +96,7 @@ async function publish(random: RandomProvider, provider: string): Promise<Map<st
 
 /** Checks the same package in the registry protocol: all links lead to the mirror, and the files are consistent. */
 async function expectGoodDownload(path: string, zh: string): Promise<void> {
-  const response = await mirror.ask(path)
+  const response = await mirror.request(path)
   if (response.status !== 200) {
     // The platform is listed from the verified SHA256SUMS, but its download metadata is invalid.
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
@@ -104,7 +104,7 @@ async function expectGoodDownload(path: string, zh: string): Promise<void> {
   }
   const document = readDocument(response, DownloadDocument)
   seen.downloads += 1
-  const get = (link: string): Promise<Answer> => mirror.ask(new URL(link, new URL(path, mirror.url)).pathname)
+  const get = (link: string): Promise<Answer> => mirror.request(new URL(link, new URL(path, mirror.url)).pathname)
   // The network mirror protocol has already covered the download of archives.
   expect(document.download_url).toMatch(/^\.\.\/\.\.\/archives\//)
   if (document.shasums_url === undefined) return
@@ -140,7 +140,7 @@ function readPackages(response: Answer): Packages {
 async function expectFirstArchive(document: string, archives: Packages): Promise<void> {
   const [listed] = Object.values(archives)
   if (listed === undefined) return
-  const response = await mirror.ask(new URL(listed.url, new URL(document, mirror.url)).pathname)
+  const response = await mirror.request(new URL(listed.url, new URL(document, mirror.url)).pathname)
   if (response.status === 200) {
     expect(zipHash(response.body)).toBe(listed.hashes[0])
     seen.archives += 1

@@ -66,12 +66,12 @@ class OriginAndMirror implements Stage {
   }
 
   async versions(provider: string): Promise<string[]> {
-    const response = await this.mirror.ask(`${providerPath(provider)}/index.json`)
+    const response = await this.mirror.request(`${providerPath(provider)}/index.json`)
     return Object.keys(readDocument(response, IndexDocument).versions)
   }
 
   async packages(provider: string, version = VERSION): Promise<Record<string, ListedPackage>> {
-    const response = await this.mirror.ask(`${providerPath(provider)}/${encodeURIComponent(version)}.json`)
+    const response = await this.mirror.request(`${providerPath(provider)}/${encodeURIComponent(version)}.json`)
     return readDocument(response, VersionDocument).archives
   }
 
@@ -79,7 +79,7 @@ class OriginAndMirror implements Stage {
     const listed = (await this.packages(provider, version))[platform]
     if (listed === undefined) throw new Error(`${provider} ${version} is not listed for ${platform}`)
     const document = new URL(`${providerPath(provider)}/${encodeURIComponent(version)}.json`, this.mirror.url)
-    return this.mirror.ask(new URL(listed.url, document).pathname)
+    return this.mirror.request(new URL(listed.url, document).pathname)
   }
 
   async install(provider: string, version = VERSION): Promise<Answer> {

@@ -103,7 +103,7 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       using down = setup.origin.fault({ provider: 'status/index_500' }, { status: 500 })
       setup.clock.advance(10 * 60_000)
       await setup.install('status/index_500')
-      expect(down.struck).toBeGreaterThan(0)
+      expect(down.hitCount).toBeGreaterThan(0)
     },
   },
   {
@@ -146,7 +146,7 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       await setup.publish({ provider })
       using once = setup.origin.fault({ kind: 'archive', provider, times: 1 }, { status: 404 })
       await setup.install(provider)
-      expect(once.struck).toBe(1)
+      expect(once.hitCount).toBe(1)
       using _ = setup.origin.fault({ kind: 'archive', provider }, { status: 404 })
       await setup.install(provider)
       expect((await setup.archive(provider, VERSION, 'darwin_arm64')).status).toBe(502)
@@ -162,7 +162,7 @@ export const STATUS_ROWS: readonly ProtocolRow[] = [
       await setup.publish({ provider })
       using once = setup.origin.fault({ kind: 'archive', provider, times: 1 }, { status: 503 })
       await setup.install(provider)
-      expect(once.struck).toBe(1)
+      expect(once.hitCount).toBe(1)
       using _ = setup.origin.fault({ kind: 'archive', provider }, { status: 503 })
       await setup.install(provider)
     },
@@ -211,7 +211,7 @@ async function expectNoRedirect(setup: Stage, recorded: ProtocolCase, kind: 'arc
   const redirect = ({ url }: { url: string }): string => `${url}?moved`
   using moved = setup.origin.fault({ kind, provider, when: ({ url }) => !url.includes('moved') }, { redirect })
   const archive = await setup.install(provider)
-  expect(moved.struck).toBe(1)
+  expect(moved.hitCount).toBe(1)
   expect(archive.headers.location).toBeUndefined()
   expect(archive.body.equals(await release.package(PLATFORM).bytes())).toBe(true)
 }

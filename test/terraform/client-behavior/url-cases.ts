@@ -15,7 +15,7 @@ export const URL_ROWS: readonly HashRow[] = [
     check: async (setup) => {
       const { mirror } = setup
       await setup.publish({ provider: 'urls/noslash' })
-      const response = await mirror.ask(`/${HOST}/urls/noslash/index.json`)
+      const response = await mirror.request(`/${HOST}/urls/noslash/index.json`)
       expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
       expect(response.json().base_url).toBe(mirror.baseUrl)
       expect(mirror.baseUrl).toMatch(/^https:\/\/.*\/$/)
@@ -109,7 +109,7 @@ async function expectOurMediaType(setup: Stage, recorded: HashCase): Promise<voi
   using odd = setup.origin.fault({ kind: ['versions', 'download'], provider }, { contentType: recorded.content_type })
   // `install` checks the media type of every metadata response.
   await setup.install(provider)
-  expect(odd.struck).toBe(1 + release.packages.length)
+  expect(odd.hitCount).toBe(1 + release.packages.length)
   const absent = await setup.mirror.index(`${provider}-absent`)
   expect([absent.status, absent.headers['content-type']]).toEqual([404, 'application/json'])
 }

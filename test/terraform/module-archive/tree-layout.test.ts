@@ -14,7 +14,7 @@ function entry(text: string): SourceEntry<string> {
 }
 
 function layOut(texts: readonly string[], stripTopDirectory = false) {
-  const { files, notes } = layOutTree(texts.map(entry), { limits: LIMITS, singleFolder: stripTopDirectory })
+  const { files, notes } = layOutTree(texts.map(entry), { limits: LIMITS, stripTopDirectory })
   return { files: [...files].map(([path, { content }]) => (path === content ? path : `${path}=${content}`)), notes }
 }
 
@@ -22,9 +22,9 @@ describe('flattenModuleTree', () => {
   it('sorts paths by code units, keeps execute bits, and leaves out every .git', () => {
     const texts = ['b', 'é', 'a.b', 'a/b', './a-b', '.git/config', 'sub/.git', 'run.sh', 'Z']
     expect(layOut(texts).files).toEqual(['Z', 'a-b=./a-b', 'a.b', 'a/b', 'b', 'run.sh', 'é'])
-    expect(layOutTree([entry('run.sh')], { limits: LIMITS, singleFolder: false }).files.get('run.sh')?.executable).toBe(
-      true,
-    )
+    expect(
+      layOutTree([entry('run.sh')], { limits: LIMITS, stripTopDirectory: false }).files.get('run.sh')?.executable,
+    ).toBe(true)
   })
 
   it('replaces links by copies of their targets', () => {
@@ -64,7 +64,7 @@ describe('flattenModuleTree', () => {
 
   it('treats an empty file entry with files below it as a directory', () => {
     const empty = { ...entry('d'), size: 0 }
-    const { files } = layOutTree([empty, entry('d/f'), empty], { limits: LIMITS, singleFolder: false })
+    const { files } = layOutTree([empty, entry('d/f'), empty], { limits: LIMITS, stripTopDirectory: false })
     expect([...files.keys()]).toEqual(['d/f'])
   })
 
@@ -99,14 +99,14 @@ describe('flattenModuleTree', () => {
     const empty = Array.from({ length: 9 }, (_, i) => [`d${i}/a -> ../d${i + 1}`, `d${i}/b -> ../d${i + 1}`]).flat()
     expect(thrownBy(() => layOut([...empty, 'd9/l -> gone'])).code).toBe('MODULE_INVALID')
     const big = { ...entry('f'), size: 1_001 } as SourceEntry<string>
-    const tooMuch = outcome(() => layOutTree([big], { limits: LIMITS, singleFolder: false }))
+    const tooMuch = outcome(() => layOutTree([big], { limits: LIMITS, stripTopDirectory: false }))
     expect(isMirrorError(tooMuch) && tooMuch.message).toContain('more than 1000 bytes')
   })
 
   it('rejects excessive link chains and directory depth without a stack overflow', () => {
     const limits = { ...LIMITS, unpackedBytes: 1e9, files: 50_000 }
     const getRejection = (entries: readonly SourceEntry<string>[]) =>
-      thrownBy(() => layOutTree(entries, { limits, singleFolder: false }))
+      thrownBy(() => layOutTree(entries, { limits, stripTopDirectory: false }))
     const chain = Array.from({ length: 6_000 }, (_, i) => entry(`d${i}/l -> ../d${i + 1}`))
     expect(getRejection([...chain, entry('d6000/f')])).toMatchObject({
       code: 'MODULE_INVALID',
@@ -125,7 +125,7 @@ describe('flattenModuleTree', () => {
     const links = Array.from({ length: 5_000 }, (_, i) => entry(`sub/of/it/l${i} -> ../../../real/of/it/f`))
     const deep = `${'x/'.repeat(250)}f`
     const entries = [...links, entry('real/of/it/f'), entry(deep)]
-    const { files } = layOutTree(entries, { limits, singleFolder: false })
+    const { files } = layOutTree(entries, { limits, stripTopDirectory: false })
     expect([files.size, files.get(deep)?.content]).toEqual([5_002, deep])
   })
 

@@ -26,7 +26,7 @@ let source: SourceFolder
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'terramirror-unpack-'))
-  source = await SourceFolder.make(FILES)
+  source = await SourceFolder.create(FILES)
 })
 afterAll(async () => {
   await source[Symbol.asyncDispose]()
@@ -95,7 +95,7 @@ describe('unpackModuleArchive', () => {
   })
 
   it('reads hard links, and unpacks a pipe as an empty file as clients do', async () => {
-    await using linked = await SourceFolder.make({ a: 'one', b: 'x' })
+    await using linked = await SourceFolder.create({ a: 'one', b: 'x' })
     linked.run('ln', 'a', 'hard')
     expect(await unpack(linked.run('tar', '-c', 'a', 'hard'))).toEqual({ a: 'one', hard: { link: 'a' } })
     linked.run('mkfifo', 'pipe')
@@ -130,7 +130,7 @@ describe('unpackModuleArchive', () => {
     await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, unpackedBytes: 50 } })).rejects.toThrow(
       /more than 50 bytes/,
     )
-    await using zeros = await SourceFolder.make()
+    await using zeros = await SourceFolder.create()
     await truncate(join(zeros.path, 'zeros'), 0).catch(() => writeFile(join(zeros.path, 'zeros'), ''))
     await truncate(join(zeros.path, 'zeros'), 100_000_000)
     await expect(unpack(zeros.run('tar', '-cz', 'zeros'))).rejects.toThrow(/200 times/)
@@ -145,7 +145,7 @@ describe('unpackModuleArchive', () => {
   })
 
   withArchivers('rejects a bzip2 bomb without unpacking all of it', async () => {
-    await using zeros = await SourceFolder.make({ zeros: '' })
+    await using zeros = await SourceFolder.create({ zeros: '' })
     await truncate(join(zeros.path, 'zeros'), 20_000_000_000)
     const header = zeros.run('sh', '-c', 'tar --format=gnu -c zeros | head -c 512 | bzip2')
     const block = execFileSync('sh', ['-c', 'head -c 40000000 /dev/zero | bzip2'])
@@ -159,7 +159,7 @@ describe('unpackModuleArchive', () => {
 
   it("limits an archive's directories to twice the file limit", async () => {
     const limits = { ...LIMITS, files: 3 }
-    await using directories = await SourceFolder.make()
+    await using directories = await SourceFolder.create()
     for (const name of ['a', 'b', 'c', 'd', 'e', 'f', 'g']) await mkdir(join(directories.path, name))
     const tar = (...names: string[]) => directories.run('tar', '-c', ...names)
     expect(await unpack(tar('a', 'b', 'c', 'd', 'e', 'f'), { limits })).toEqual({})

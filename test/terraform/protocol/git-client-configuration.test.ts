@@ -27,8 +27,7 @@ function variablesOf(target: GitTarget, text: string): Record<string, string> {
 }
 
 test("the git settings for CI do not apply to the job's own checkout", () => {
-  const print = (target: GitTarget) =>
-    parse(formatGitClientConfiguration({ ...options, target, hasOwnAuthority: false }))
+  const print = (target: GitTarget) => parse(formatGitClientConfiguration({ ...options, target, hasPrivateCa: false }))
   expect(print('github')).toEqual([{ run: 'terraform init', env: expect.any(Object) }])
   expect(Object.keys(print('gitlab'))).toEqual(['before_script'])
 })
@@ -46,7 +45,7 @@ test.runIf(hasPrograms('git')).each(GIT_TARGETS)(
   async (target) => {
     await using directory = await makeTempFolder()
     const file = join(directory.path, 'gitconfig')
-    const text = formatGitClientConfiguration({ ...options, target, hasOwnAuthority: true })
+    const text = formatGitClientConfiguration({ ...options, target, hasPrivateCa: true })
     await writeFile(file, target === 'gitconfig' ? text : '')
     const git = (...args: string[]): string =>
       execFileSync('git', args, {

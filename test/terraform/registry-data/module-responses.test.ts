@@ -68,7 +68,7 @@ describeVectors('recorded module registry responses', () => {
     if (gitHttpBackend() === undefined) return context.skip()
     const recorded = readJsonVector(`${DIRECTORY}recorded-exchanges.json`) as Recorded[]
     expect(recorded).toHaveLength(EXCHANGES.length)
-    await using source = await SourceFolder.make({ 'top/main.tf': '# top\n' })
+    await using source = await SourceFolder.create({ 'top/main.tf': '# top\n' })
     const archive: Reply = {
       body: source.run('tar', '-cz', 'top'),
       headers: { 'content-type': 'application/octet-stream' },
@@ -79,7 +79,7 @@ describeVectors('recorded module registry responses', () => {
     })
     for (const { at, archive: expected, git } of EXCHANGES) {
       if (at === undefined) continue
-      const response = await registry.mirror.ask(`/v1/modules/${at}/download`)
+      const response = await registry.mirror.request(`/v1/modules/${at}/download`)
       if (expected !== undefined) {
         expect(response.status, `${at}: ${response.body}`).toBe(204)
         expect(registry.requestCounts.get(`https://${expected}`), at).toBe(1)
@@ -102,7 +102,7 @@ describeVectors('recorded module registry responses', () => {
       await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body: list }), {
         hosts: [TERRAFORM],
       })
-      const response = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
+      const response = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
       const [{ versions }] = JSON.parse(list).modules
       const expected = versions.map(({ version }: { version: string }) => canonicalVersion(version))
       const found = response.json().modules[0].versions.map(({ version }: { version: string }) => version)
@@ -116,7 +116,7 @@ describeVectors('recorded module registry responses', () => {
     await using registry = await startMirrorOver(site('hashicorp/consul/aws/versions', { body }), {
       hosts: [TERRAFORM],
     })
-    const response = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
+    const response = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/versions`)
     expect([response.status, response.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
   })
 
@@ -128,10 +128,10 @@ describeVectors('recorded module registry responses', () => {
         '{"modules":[{"versions":[{"version":"0.9.3"}]}]}',
     }
     await using registry = await startMirrorOver(createRecordedSite(responses), { hosts: [TERRAFORM] })
-    const rejected = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/0.9.3/download`)
+    const rejected = await registry.mirror.request(`/v1/modules/${TERRAFORM}/hashicorp/consul/aws/0.9.3/download`)
     expect([rejected.status, rejected.json().code]).toEqual([502, 'MODULE_SOURCE_REFUSED'])
     expect(rejected.json().error).toContain('(git)')
-    const absent = await registry.mirror.ask(`/v1/modules/${TERRAFORM}/does/not/exist/versions`)
+    const absent = await registry.mirror.request(`/v1/modules/${TERRAFORM}/does/not/exist/versions`)
     expect([absent.status, absent.json().code]).toEqual([404, 'MODULE_NOT_FOUND'])
   })
 })

@@ -25,7 +25,7 @@ const ADDRESS = /^[0-9A-Za-z](?:[\w-]{0,62}[0-9A-Za-z])?\/[0-9A-Za-z](?:[\w-]{0,
 
 let repository: GitRepository
 beforeAll(async () => {
-  repository = await GitRepository.make()
+  repository = await GitRepository.create()
 })
 afterAll(() => repository[Symbol.asyncDispose]())
 
@@ -72,7 +72,7 @@ describeVectors('modules from real registry data', () => {
 
       await forEachOf(modules, 4, async (module) => {
         tally.add('module files')
-        const list = await registry.mirror.ask(`/v1/modules/${HOST}/${module.name}/versions`)
+        const list = await registry.mirror.request(`/v1/modules/${HOST}/${module.name}/versions`)
         if (!ADDRESS.test(module.name)) {
           expect([list.status, list.json().code], module.name).toEqual([404, 'INVALID_ADDRESS'])
           return tally.add('of an address that no client can write: 404')
@@ -85,7 +85,7 @@ describeVectors('modules from real registry data', () => {
         tally.add('versions listed', versions.length)
         for (const tag of tagged.get(module.name)?.slice(0, 1) ?? []) {
           const version = encodeURIComponent(versionOf(tag))
-          const response = await registry.mirror.ask(`/v1/modules/${HOST}/${module.name}/${version}/download`)
+          const response = await registry.mirror.request(`/v1/modules/${HOST}/${module.name}/${version}/download`)
           expect(response.status, `${module.name} ${tag}: ${response.body}`).toBe(204)
           tally.add('versions fetched from their repository')
         }

@@ -231,7 +231,7 @@ describeVectors('recorded provider registry responses', () => {
     expect(paths.filter((path) => path.includes('/providers/'))).toEqual([])
     await using registryMirror = await startMirrorOver(createRecordedSite({}), { hosts: [TERRAFORM] })
     for (const path of paths) {
-      const response = await registryMirror.mirror.ask(encodeURI(path))
+      const response = await registryMirror.mirror.request(encodeURI(path))
       // Some paths have placeholders, or belong to a registry with a base path of its own.
       const isWhole = /^\/v1\/modules\/[^%]+$/.test(path)
       const codes = isWhole ? ['NO_MODULE_SERVICE'] : ['INVALID_ADDRESS', 'ROUTE_NOT_FOUND']

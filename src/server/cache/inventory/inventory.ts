@@ -89,7 +89,7 @@ export class Inventory {
    * True if the blob belongs to an item or is a release's verification file. May still be true for a verification file
    * that was just deleted.
    */
-  needs(digest: Sha256): boolean {
+  isReferenced(digest: Sha256): boolean {
     return this.#verificationFiles.has(digest) || this.ownersOf(digest).length > 0
   }
 
@@ -136,7 +136,7 @@ export class Inventory {
   }
 
   /** Registers the checksums, signatures and keys of a recorded release. */
-  addEvidence(digests: Iterable<Sha256>): void {
+  addVerificationFiles(digests: Iterable<Sha256>): void {
     const added: Sha256[] = []
     for (const digest of digests) {
       this.#newVerificationFiles?.add(digest)
@@ -205,7 +205,7 @@ export class Inventory {
         for (const digest of version.evidence) verificationFiles.add(digest)
         differences += this.#correctItems(version.items, seen, changed)
         signal.throwIfAborted()
-        if (this.#isComplete) await throttle.rest()
+        if (this.#isComplete) await throttle.pauseIfDue()
       }
     }
     differences += await this.#dropUnseen(seen, changed)

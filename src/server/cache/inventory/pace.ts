@@ -17,7 +17,7 @@ export class Pace {
    * Call this often.
    * @throws the reason of the signal
    */
-  async rest(): Promise<void> {
+  async pauseIfDue(): Promise<void> {
     if (performance.now() - this.#since < WORK_MS) return
     await delay(PAUSE_MS, undefined, { signal: this.#signal, ref: false })
     this.#since = performance.now()

@@ -70,8 +70,8 @@ export class CountedBlobStore implements BlobStore {
     return this.#inner.localFile(digest)
   }
 
-  setAside(digest: string): Promise<void> {
-    return this.stored.change(digest, () => this.#inner.setAside(digest))
+  quarantine(digest: string): Promise<void> {
+    return this.stored.change(digest, () => this.#inner.quarantine(digest))
   }
 
   delete(digest: string): Promise<void> {
@@ -100,7 +100,7 @@ class SpaceTrackingIncomingBlob extends WrappedIncomingBlob {
 
   override async append(bytes: Uint8Array): Promise<void> {
     const size = this.size + bytes.length
-    if (size > this.#reservation.bytes) await this.#reservation.cover(size)
+    if (size > this.#reservation.bytes) await this.#reservation.growTo(size)
     await super.append(bytes)
     this.#reservation.wrote(this.size)
   }

@@ -52,7 +52,7 @@ export async function spoolImport(
   for await (const chunk of bytes) {
     signal.throwIfAborted()
     size += chunk.length
-    await reservation?.cover(size, signal)
+    await reservation?.growTo(size, signal)
     if (size > checkedUpTo) {
       if ((await ledger.diskFree()) - chunk.length < keepFree) throw noSpaceError(size, keepFree)
       checkedUpTo = size + STEP_BYTES

@@ -78,14 +78,14 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   /** Sets the eviction function, and the blobs that are evicted before all others. */
-  evictBy(evict: Evict, spare?: SpareBlobs): void {
+  setEvictor(evict: Evict, spare?: SpareBlobs): void {
     this.#sources.spare = spare
     this.#sources.archives = evict
-    this.poke()
+    this.reevaluate()
   }
 
   /** Sets further ways to make space. */
-  alsoEvictBy(others: OtherEvictions): void {
+  setOtherEvictors(others: OtherEvictions): void {
     this.#sources.others = others
   }
 
@@ -101,14 +101,14 @@ export class SpaceLedger implements ReservationLedger {
     if (isWhole) this.#measured.resolve()
     this.#isKnown = isWhole
     this.#isMeasured = isExact
-    this.poke()
+    this.reevaluate()
   }
 
   /** Updates the disk usage of git repositories, which is part of the whole. Bytes. */
   setRepositories(bytes: number): void {
     this.#usage = { ...this.#usage, used: this.#usage.used + bytes - this.#repositoryBytes }
     this.#repositoryBytes = bytes
-    this.poke()
+    this.reevaluate()
   }
 
   /**
@@ -145,7 +145,7 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   /** Serves waiting requests, or evicts in the background, if something has changed. */
-  poke(): void {
+  reevaluate(): void {
     if (this.#queue.size > 0) {
       this.#changes.resolve()
       this.#inBackground(this.#serve())
@@ -155,9 +155,9 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   /** Checks the disk, which other programs use as well. @throws MirrorError `STORAGE_FAILED` */
-  async look(): Promise<void> {
+  async checkDisk(): Promise<void> {
     await this.#refresh()
-    this.poke()
+    this.reevaluate()
   }
 
   async grow(reservation: SpaceReservation, { least, wanted }: Step, signal?: AbortSignal): Promise<void> {
@@ -180,9 +180,9 @@ export class SpaceLedger implements ReservationLedger {
     if (minFree === undefined && isKnown && this.#queue.size === 0 && this.#fits(request)) return this.#grant(request)
 
     this.#queue.add(request)
-    const abort = (): void => this.#queue.refuse(signal?.reason, (each) => each === request)
+    const abort = (): void => this.#queue.reject(signal?.reason, (each) => each === request)
     signal?.addEventListener('abort', abort, { once: true })
-    this.poke()
+    this.reevaluate()
     try {
       await request.promise
     } finally {
@@ -201,14 +201,14 @@ export class SpaceLedger implements ReservationLedger {
   change(reserved: number, unwritten: number): void {
     const use = this.#usage
     this.#usage = { ...use, reserved: use.reserved + reserved, unwritten: use.unwritten + unwritten }
-    if (reserved > 0) this.poke()
+    if (reserved > 0) this.reevaluate()
   }
 
   close(reservation: SpaceReservation): void {
     this.#openCount -= 1
     if (this.#overLimit === reservation) this.#overLimit = undefined
     this.#progressAt = performance.now()
-    this.poke()
+    this.reevaluate()
   }
 
   async #refresh(): Promise<void> {
@@ -228,7 +228,7 @@ export class SpaceLedger implements ReservationLedger {
   #grant(request: SpaceRequest): void {
     this.#progressAt = performance.now()
     this.#queue.remove(request)
-    this.#queue.forgetFreed()
+    this.#queue.resetFreed()
     request.reservation.add(request.bytes)
     request.resolve()
   }
@@ -273,7 +273,7 @@ export class SpaceLedger implements ReservationLedger {
     const full = noSpace(this.limits, this.#usage, pinned)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
-    this.#queue.refuse(
+    this.#queue.reject(
       full,
       (request) => this.#hasTimedOut(request),
       () => this.#parts.onRefused?.(),
@@ -318,7 +318,7 @@ export class SpaceLedger implements ReservationLedger {
   }
 
   #rejectAll(reason: unknown): void {
-    this.#queue.refuse(reason)
+    this.#queue.reject(reason)
     this.#changes.resolve()
     this.#measured.resolve()
   }

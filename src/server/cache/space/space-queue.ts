@@ -26,7 +26,7 @@ export class SpaceQueue {
   /** Adds a request in order. */
   add(request: SpaceRequest): void {
     const isBefore = (other: SpaceRequest): boolean =>
-      request.goesFirst || (!other.goesFirst && request.reservation.age < other.reservation.age)
+      request.goesFirst || (!other.goesFirst && request.reservation.sequence < other.reservation.sequence)
     const index = this.#requests.findIndex(isBefore)
     this.#requests.splice(index === -1 ? this.size : index, 0, request)
   }
@@ -38,12 +38,12 @@ export class SpaceQueue {
   }
 
   /** Call this when another request gets space, because it may take the bytes that were evicted for these. */
-  forgetFreed(): void {
+  resetFreed(): void {
     for (const request of this.#requests) request.freed = 0
   }
 
   /** Removes and rejects all requests that match. Calls `onRejected` for each. */
-  refuse(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRejected?: () => void): void {
+  reject(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRejected?: () => void): void {
     for (const request of this.#requests.filter(matches)) {
       this.remove(request)
       request.reject(reason)

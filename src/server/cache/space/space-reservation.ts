@@ -27,7 +27,7 @@ export interface ReservationLedger {
 /** Space for one download. The caller disposes of it once the bytes are stored, or deleted. */
 export class SpaceReservation implements Disposable {
   /** Older reservations have smaller numbers. */
-  readonly age: number
+  readonly sequence: number
   readonly #ledger: ReservationLedger
   #bytes = 0
   #written = 0
@@ -37,7 +37,7 @@ export class SpaceReservation implements Disposable {
   /** Only for `DiskSpaceLedger`. */
   constructor(ledger: ReservationLedger, sequence: number) {
     this.#ledger = ledger
-    this.age = sequence
+    this.sequence = sequence
   }
 
   get bytes(): number {
@@ -64,7 +64,7 @@ export class SpaceReservation implements Disposable {
   }
 
   /** Waits until `bytes` in total are reserved. @throws MirrorError `STORAGE_FULL`; the reason of the signal */
-  async cover(bytes: number, signal?: AbortSignal): Promise<void> {
+  async growTo(bytes: number, signal?: AbortSignal): Promise<void> {
     const least = inBlocks(bytes) - this.#bytes
     if (least <= 0) return
     const wanted = Math.min(MAX_STEP_BYTES, this.#bytes, this.#expected - this.#bytes)

@@ -55,7 +55,7 @@ export class Space {
   }
 
   /** The current usage and limits. @throws MirrorError `STORAGE_FAILED` */
-  async figures(): Promise<Omit<SpaceFigures, 'evictions'>> {
+  async getStats(): Promise<Omit<SpaceFigures, 'evictions'>> {
     const { used, reserved, limits } = this.ledger
     return {
       used: used ?? null,
@@ -71,10 +71,10 @@ export class Space {
     const { shutdown, memory } = this.#parts
     const { stored } = this.blobs
     let saved = await memory.get(USED_KEY)
-    if (typeof saved === 'number') stored.remember(saved)
+    if (typeof saved === 'number') stored.setEstimate(saved)
     do {
       await this.#attempt(() => (stored.isMeasured ? stored.remeasure() : stored.measure(shutdown)))
-      await this.#attempt(() => this.ledger.look())
+      await this.#attempt(() => this.ledger.checkDisk())
       if (stored.isMeasured && stored.diskBytes !== saved) {
         saved = stored.diskBytes
         await memory.set(USED_KEY, saved)

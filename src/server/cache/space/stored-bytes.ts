@@ -51,7 +51,7 @@ export class StoredBytes {
   }
 
   /** Uses the disk usage that an earlier process measured, until all shards are counted. */
-  remember(diskBytes: number): void {
+  setEstimate(diskBytes: number): void {
     this.#estimate = diskBytes
     this.#onChange()
   }

@@ -62,7 +62,7 @@ export class RequestAccount {
     const { provider } = fields
     const seconds = secondsOf(exchange)
     this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
-    if (isMirrorError(error) && error.is(...DENIALS)) this.#access.refused(error.code)
+    if (isMirrorError(error) && error.is(...DENIALS)) this.#access.denied(error.code)
     this.#history?.ended(exchange, { incoming, status, complete })
     logRequest(this.#log, exchange, { incoming, status, complete })
   }

@@ -31,7 +31,7 @@ export class TrustedProxies {
    * The rightmost address that is not a trusted proxy. The client could have forged everything to its left. The result
    * is always an IP address, unless `peer` is undefined.
    */
-  clientOf(peer: string | undefined, headers: IncomingHttpHeaders): string | undefined {
+  getClientAddress(peer: string | undefined, headers: IncomingHttpHeaders): string | undefined {
     if (peer === undefined) return undefined
     let client = unmapIpv4(peer)
     if (!this.#trusted?.memo(client)) return client

@@ -17,11 +17,11 @@ const ZIP = 'application/zip'
 export function headArchive(
   context: Context<HttpEnv>,
   { value, outcome }: CacheResult<ArchiveFacts>,
-  { mediaType, trustsBareRanges }: ArchiveRequestRules,
+  { mediaType, allowsUnconditionalRanges }: ArchiveRequestRules,
 ): Response {
   exchangeOf(context.env.incoming).outcome = outcome
   // An ETag sent before verification would let a client resume a corrupt download with a range of the good archive.
-  const tag = value.size === undefined && !trustsBareRanges ? {} : { ETag: entityTag(value.digest) }
+  const tag = value.size === undefined && !allowsUnconditionalRanges ? {} : { ETag: entityTag(value.digest) }
   const headers = { ...archiveHeaders(context, outcome, mediaType), ...tag }
   if (matchesIfNoneMatch(context.req.header('if-none-match'), value.digest))
     return new Response(null, { status: 304, headers })
@@ -36,7 +36,7 @@ export interface ArchiveRequestRules {
    * If false, a client may have received part of a corrupt archive, without an ETag. A range that could resume that
    * download is then served only with `If-Range`.
    */
-  readonly trustsBareRanges: boolean
+  readonly allowsUnconditionalRanges: boolean
   /** Default: `application/zip`. */
   readonly mediaType?: string
 }
@@ -130,13 +130,13 @@ function entityTag(digest: string): string {
 function findRange(
   { req }: Context<HttpEnv>,
   { digest, size }: OpenBlob,
-  { trustsBareRanges }: ArchiveRequestRules,
+  { allowsUnconditionalRanges }: ArchiveRequestRules,
 ): ByteRange | 'unsatisfiable' | undefined {
   const ifRange = req.header('if-range')
   if (ifRange !== undefined && ifRange !== entityTag(digest)) return undefined
   const range = parseByteRange(req.header('range'), size)
   const isUnconditional = ifRange === undefined && range !== undefined && range !== 'unsatisfiable' && range.start > 0
-  return isUnconditional && !trustsBareRanges ? undefined : range
+  return isUnconditional && !allowsUnconditionalRanges ? undefined : range
 }
 
 function matchesIfNoneMatch(ifNoneMatch: string | undefined, digest: string): boolean {

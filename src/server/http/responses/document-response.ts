@@ -24,7 +24,7 @@ export function sendDocument(
   const document = new RenderedDocument(result, cacheControl(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
-    responseCache.keep(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })
+    responseCache.store(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })
   }
   const { headers, bytes } = document
   const { ifNoneMatch, gzip } = acceptedBy(incoming)

@@ -15,7 +15,7 @@ export interface Representation {
   readonly head: string
   /** One character per byte, so that head and body are sent in one write. */
   readonly body: string
-  readonly tally: Tally
+  readonly recordHit: Tally
 }
 
 /** A rendered response, with the fields under which requests for it are logged and counted. */
@@ -48,12 +48,12 @@ export class HotDocuments {
   find(key: string, accepted: Accepted): Representation | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined) return undefined
-    if (entry.isCurrent()) return entry.formFor(accepted)
+    if (entry.isCurrent()) return entry.selectVariant(accepted)
     this.#entries.delete(key)
     return undefined
   }
 
-  keep(view: View, incoming: IncomingMessage, response: HotDocument): void {
+  store(view: View, incoming: IncomingMessage, response: HotDocument): void {
     // Query strings are ignored, so one response could otherwise fill the cache with keys.
     if (incoming.url?.includes('?')) return
     const entry = new Entry(response, this.#recorder)
@@ -81,7 +81,7 @@ class Entry {
     this.#unmodified = this.#createVariant(304, response.document.headers, Buffer.alloc(0))
   }
 
-  formFor({ ifNoneMatch, gzip }: Accepted): Representation {
+  selectVariant({ ifNoneMatch, gzip }: Accepted): Representation {
     const { document } = this.#response
     if (document.matches(ifNoneMatch)) return this.#unmodified
     const compressed = gzip ? document.compressed : undefined
@@ -99,7 +99,7 @@ class Entry {
       headers: [...Object.entries(all).flat(), 'X-Request-Id'],
       head: `HTTP/1.1 ${status === 200 ? '200 OK' : '304 Not Modified'}\r\n${lines.join('')}X-Request-Id: `,
       body: bytes.toString('latin1'),
-      tally: this.#recorder.repeated({ route, fields, status, outcome, bytes: bytes.length }),
+      recordHit: this.#recorder.repeated({ route, fields, status, outcome, bytes: bytes.length }),
     }
   }
 }

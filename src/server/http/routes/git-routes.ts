@@ -110,7 +110,7 @@ async function sendUploadPack(
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
   try {
-    await repositories.answer(viewOf(context), address, { body, protocol, signal }, async (chunks) => {
+    await repositories.serveUploadPack(viewOf(context), address, { body, protocol, signal }, async (chunks) => {
       // On timeout, Node closes the connection. It restores the usual timeout for the next request.
       outgoing.setTimeout(maxStallMs)
       outgoing.writeHead(200, {

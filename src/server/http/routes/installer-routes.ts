@@ -13,7 +13,7 @@ const ARCHIVES = ['terramirror.tgz', 'node.tgz', 'glibc.tgz'] as const
 /** These paths need no credentials, because a job needs the command to get its token. */
 export const INSTALLER_PATH = /^\/install(?:\.sh|\/[a-z]+\.tgz)(?:\?|$)/
 
-export interface InstallerRouteParts extends Pick<PageParts, 'publicUrl' | 'authorityPem'> {
+export interface InstallerRouteParts extends Pick<PageParts, 'publicUrl' | 'caPem'> {
   /** Loads its code at the first call. Undefined if the operator has turned it off. */
   readonly installer: () => Promise<Installer> | undefined
 }
@@ -39,16 +39,13 @@ export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv>
   return routes
 }
 
-async function beginInstallerRequest(
-  context: Context<HttpEnv>,
-  { publicUrl, authorityPem, ...parts }: InstallerRouteParts,
-) {
+async function beginInstallerRequest(context: Context<HttpEnv>, { publicUrl, caPem, ...parts }: InstallerRouteParts) {
   accountForRoute(context)
   const url = baseUrlOf(context, publicUrl)
   // Whoever sends this header changes only their own response.
   if (publicUrl === undefined && context.req.header('x-forwarded-proto') === 'https') url.protocol = 'https:'
   const installer = await parts.installer()
-  if (installer !== undefined) return { installer, mirror: { url, ca: authorityPem() } }
+  if (installer !== undefined) return { installer, mirror: { url, ca: caPem() } }
   const message = 'this mirror does not serve the command (installer.enabled); ask its operator how to install it'
   throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: url.href })
 }

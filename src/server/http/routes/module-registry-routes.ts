@@ -19,7 +19,7 @@ import { moduleLocation } from '../responses/links.ts'
 
 const MEDIA_TYPE = 'application/gzip'
 /** A module archive is sent only once it is complete. */
-const RESPONSE_OPTIONS = { trustsBareRanges: true, mediaType: MEDIA_TYPE }
+const RESPONSE_OPTIONS = { allowsUnconditionalRanges: true, mediaType: MEDIA_TYPE }
 
 /**
  * The module registry protocol, below its base path and the origin's host: `versions`, `download`, and the archive that

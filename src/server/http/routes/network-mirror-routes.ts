@@ -28,10 +28,10 @@ const RESERVE_MS = 500
 
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
 export function createNetworkMirrorRoutes(
-  parts: ProviderRouteParts & { readonly documents: HotDocuments },
+  parts: ProviderRouteParts & { readonly responseCache: HotDocuments },
   copies?: UncompressedArchives,
 ): Hono<HttpEnv> {
-  const { providers, documents, instanceId } = parts
+  const { providers, responseCache, instanceId } = parts
   const routes = new Hono<HttpEnv>()
 
   routes.get('/:hostname/:namespace/:type/index.json', async (context) => {
@@ -43,7 +43,7 @@ export function createNetworkMirrorRoutes(
     if (isOpenTofu(context.req.header('user-agent'))) {
       await giveHeadStart(result.value, call, (version) => providers.listPackages(view, { address, version }, call))
     }
-    return sendDocument(context, { ...result, value: indexDocument(result.value) }, documents)
+    return sendDocument(context, { ...result, value: indexDocument(result.value) }, responseCache)
   })
 
   routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
@@ -68,13 +68,13 @@ export function createNetworkMirrorRoutes(
       const document = { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) }
       // Copies come and go without a change of the release.
       if (copies) return sendDocument(context, document, undefined, ['User-Agent', HOPS_HEADER])
-      return sendDocument(context, document, documents, ['User-Agent'])
+      return sendDocument(context, document, responseCache, ['User-Agent'])
     } catch (error) {
       // A client with several sources queries all of them for its chosen version, and treats a 404 here as fatal. An
       // empty response makes it try the next source.
       if (!isAbsence(error)) throw error
       exchange.error = error
-      return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, documents)
+      return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, responseCache)
     }
   })
 

@@ -24,7 +24,7 @@ export async function answerPackageArchive(
   exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
   const view = viewOf(context, formatReleaseName(id))
   const call = callOf(context, instanceId)
-  const options = { trustsBareRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
+  const options = { allowsUnconditionalRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
   if (context.req.method === 'HEAD')
     return headArchive(context, await providers.describeArchive(view, id, call), options)
   if (!wantsWhole(context))
@@ -53,7 +53,7 @@ export async function answerUncompressedCopy(
   const call = callOf(context, instanceId)
   const { value, outcome } = await waitInSilence(incoming, () => copies.open(view, id, digest, call))
   const isStored = 'digest' in value
-  const options = { trustsBareRanges: isStored }
+  const options = { allowsUnconditionalRanges: isStored }
   if (context.req.method !== 'HEAD')
     return isStored
       ? sendArchive(context, { value, outcome }, options)

@@ -72,9 +72,9 @@ export interface PageParts {
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
   /** The CA certificate that clients must trust (PEM), if the mirror created it. */
-  readonly authorityPem: () => string | undefined
+  readonly caPem: () => string | undefined
   /** That CA certificate, together with the public roots. */
-  readonly readAuthorityBundle: () => Promise<string | undefined>
+  readonly readCaBundle: () => Promise<string | undefined>
   readonly publicUrl: string | undefined
 }
 
@@ -89,11 +89,11 @@ export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
   })
   routes.get('/ca.pem', (context) => {
     accountForRoute(context)
-    return sendPem(context, 'ca.pem', parts.authorityPem())
+    return sendPem(context, 'ca.pem', parts.caPem())
   })
   routes.get('/ca-bundle.pem', async (context) => {
     accountForRoute(context)
-    return sendPem(context, 'ca-bundle.pem', await parts.readAuthorityBundle())
+    return sendPem(context, 'ca-bundle.pem', await parts.readCaBundle())
   })
   routes.use('/browse/modules/:host/*', limitViews())
   routes.get('/browse/*', async (context) => {

@@ -29,7 +29,7 @@ const BINARY = 'application/octet-stream'
 const HTML = 'text/html; charset=utf-8'
 
 export interface ReleaseRouteParts extends ProviderRouteParts {
-  readonly everything: View
+  readonly unrestrictedView: View
   readonly programKeys: (program: Program) => SigningKey
 }
 
@@ -46,7 +46,7 @@ export function createReleaseRoutes(parts: ReleaseRouteParts): Hono<HttpEnv> {
   for (const program of Object.values(PROGRAMS)) {
     routes.get(`/${program.keyPath}`, (context) => {
       accountForRoute(context)
-      assertProgramsServed(parts.everything, program)
+      assertProgramsServed(parts.unrestrictedView, program)
       return send(context, { value: parts.programKeys(program).asciiArmor, outcome: 'hit' }, 'text/plain')
     })
   }
@@ -91,7 +91,11 @@ async function serveRelease(
   const sums = checksumsName(program, version)
   const suffix = filename?.startsWith(sums) ? filename.slice(sums.length) : undefined
   if (suffix === '' || program.signatureSuffixes.some((each) => each === suffix)) {
-    return send(context, await providers.readSigned(view, id, suffix === '' ? 'sums' : 'signature', call), BINARY)
+    return send(
+      context,
+      await providers.readProgramChecksums(view, id, suffix === '' ? 'sums' : 'signature', call),
+      BINARY,
+    )
   }
   if (suffix !== undefined && program.cosignSuffixes.includes(suffix)) {
     const result = await providers.describeVersion(view, id, call)

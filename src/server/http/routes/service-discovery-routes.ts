@@ -24,10 +24,10 @@ export interface ServiceDiscoveryParts {
   /** Undefined without `auth.login`. */
   readonly login: () => LoginOffer | undefined
   /** All configured origins: discovery is the same for every caller. */
-  readonly everything: View
-  readonly originOf: (incoming: IncomingMessage) => Hostname
+  readonly unrestrictedView: View
+  readonly getImplicitOrigin: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
-  readonly profileOf: (view: View) => ClientProfile
+  readonly getClientProfile: (view: View) => ClientProfile
   readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
 }
 
@@ -40,15 +40,15 @@ export interface ServiceDiscoveryParts {
  * needs credentials like any other metadata.
  */
 export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono<HttpEnv> {
-  const { everything, originOf, publicUrl } = parts
+  const { unrestrictedView, getImplicitOrigin, publicUrl } = parts
   const routes = new Hono<HttpEnv>()
   routes.get('/.well-known/terraform.json', async (context) => {
     accountForRoute(context)
     const service = await parts.login()?.findService()
     const login = service && { 'login.v1': service }
-    const origin = originOf(context.env.incoming)
-    if (login && !everything.allowsOrigin(origin)) return sendDocument(context, { value: login, outcome: 'hit' })
-    assertOriginAllowed(everything, origin)
+    const origin = getImplicitOrigin(context.env.incoming)
+    if (login && !unrestrictedView.allowsOrigin(origin)) return sendDocument(context, { value: login, outcome: 'hit' })
+    assertOriginAllowed(unrestrictedView, origin)
     return sendServices(context, origin, getMirrorRootLink(context, { publicUrl, relative: '../' }), login)
   })
   routes.get('/:hostname/.well-known/terraform.json', (context) => {
@@ -61,7 +61,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono
     const { fields, identityRank } = exchangeOf(context.env.incoming).caller ?? {}
     const ignoresToken = fields?.ignoredToken ? true : undefined
     const value = {
-      ...parts.profileOf(viewOf(context)),
+      ...parts.getClientProfile(viewOf(context)),
       caller: fields?.issuer ? nameOf(fields) : fields?.caller,
       identity: fields?.issuer && fields.caller,
       identityRank,

@@ -27,7 +27,7 @@ export interface CachedModulesParts {
 /** The only way to write the records of a module version. Methods throw MirrorError `STORAGE_*`. */
 export interface LockedModule extends LockedItems {
   /** The result of `findIncludingRemoved` when the lock was acquired. */
-  readonly recalled: ModuleRecord | undefined
+  readonly existing: ModuleRecord | undefined
   /** The caller must hold the archive's blob. Deletes the archives that only the previous record needed. */
   save(record: ModuleRecord): Promise<void>
 }
@@ -74,7 +74,7 @@ export class CachedModules {
    * The record of a version that is or was cached. Its files must not change, even if its archive is gone.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async recall(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async findIncludingRemoved(id: ModuleId): Promise<ModuleRecord | undefined> {
     return (await this.find(id)) ?? (await this.#read(formerKey(id)))
   }
 
@@ -82,7 +82,7 @@ export class CachedModules {
    * Like `findIncludingRemoved`, but ignores the case of the address, as most registries do.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async recallOtherSpelling(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async findCaseVariant(id: ModuleId): Promise<ModuleRecord | undefined> {
     for (const variantKey of await this.#findCaseVariantKeys(id.address)) {
       const record = await this.#read([...variantKey, id.version])
       if (record !== undefined) return record
@@ -91,7 +91,7 @@ export class CachedModules {
   }
 
   /** The addresses with records that equal this one except for letter case. @throws MirrorError `STORAGE_FAILED` */
-  async spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
+  async listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
     const names = (await this.#findCaseVariantKeys(address)).map((key) => key.slice(1).join('/'))
     return Array.from(new Set(names), (name) => parseModuleAddressText(name))
   }
@@ -136,7 +136,7 @@ export class CachedModules {
     using stack = new DisposableStack()
     stack.use(await this.#locks.lock(caseInsensitiveName(id)))
     let cached = this.#cache.peek(name) ?? (await this.read(id))
-    const recalled = cached ?? (await this.#read(formerKey(id)))
+    const existing = cached ?? (await this.#read(formerKey(id)))
     const lock = stack.move()
     const write = (next: ModuleRecord | undefined) =>
       inventory.change(name, async () => {
@@ -150,7 +150,7 @@ export class CachedModules {
         return next && moduleItem(name, next)
       })
     return {
-      recalled,
+      existing,
       get items() {
         return cached ? [moduleItem(name, cached)] : []
       },
@@ -165,7 +165,7 @@ export class CachedModules {
         this.#epochs.end(caseInsensitiveName(id))
         await write(undefined)
         await records.delete(formerKey(id))
-        return recalled !== undefined
+        return existing !== undefined
       },
       [Symbol.dispose]: () => lock.dispose(),
     }

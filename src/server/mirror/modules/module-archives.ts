@@ -22,7 +22,7 @@ const FAILURE_TTL_MS = 10_000
 const MAX_OPEN_ATTEMPTS = 3
 
 export interface ModuleArchivesParts extends SourceChecksParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
   readonly blobs: BlobStore
   readonly fleet: FleetModules
 }
@@ -97,7 +97,7 @@ export class ModuleArchives {
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
   async getShared(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
-    await untilAborted(this.#parts.fleet.publish(id), call.leaving)
+    await untilAborted(this.#parts.fleet.publish(id), call.cancelSignal)
     return await this.get(id, call)
   }
 
@@ -116,7 +116,7 @@ export class ModuleArchives {
 
   /** The record of a version if its archive is cached. @throws MirrorError `STORAGE_FAILED` */
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
-    const record = await this.#parts.cachedModules.find(id)
+    const record = await this.#parts.moduleStore.find(id)
     const stat = record && (await this.#parts.blobs.stat(record.state.digest))
     return stat?.size === record?.state.size ? record : undefined
   }
@@ -127,14 +127,14 @@ export class ModuleArchives {
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
   async open(id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
-    const { cachedModules, blobs, fleet } = this.#parts
+    const { moduleStore, blobs, fleet } = this.#parts
     const openCached = async () => {
-      const record = await cachedModules.find(id)
+      const record = await moduleStore.find(id)
       return record && hasArchive(record, digest) ? await blobs.open(digest) : undefined
     }
     const cached = (await openCached()) ?? (await fleet.obtain(id, digest).then(openCached))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
-    const record = await cachedModules.find(id)
+    const record = await moduleStore.find(id)
     if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
     return await this.#openLatest(id, call, digest)
   }
@@ -152,7 +152,7 @@ export class ModuleArchives {
    * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
    */
   async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
-    const own = await this.#parts.cachedModules.recall(id)
+    const own = await this.#parts.moduleStore.findIncludingRemoved(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
     const stat = await this.#parts.blobs.stat(digest)
@@ -163,15 +163,15 @@ export class ModuleArchives {
    * Fetches a cached version again, for an operator. With `replace`, its files may change. `before` is the old record.
    * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; any error from `ModuleFetcher.refetch`
    */
-  async review(
+  async refetch(
     id: ModuleId,
     options: { hops: readonly string[]; replace: boolean },
   ): Promise<{ before: ModuleRecord; record: ModuleRecord }> {
     const name = formatModuleName(id)
-    const before = await this.#parts.cachedModules.find(id)
+    const before = await this.#parts.moduleStore.find(id)
     if (before === undefined) throw nothingToRefresh(name)
     const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
-      const record = await this.#parts.fetches.review(id, before, { ...options, abandoned })
+      const record = await this.#parts.fetches.refetch(id, before, { ...options, abandoned })
       this.#checks.confirm(id)
       this.#unreportedFailures.delete(name)
       return record
@@ -180,7 +180,7 @@ export class ModuleArchives {
   }
 
   /** Does not query the origin. */
-  remembered(id: ModuleId): RememberedModule {
+  getFetchStatus(id: ModuleId): RememberedModule {
     const name = formatModuleName(id)
     return {
       checkedAt: this.#checks.checkedAt(id),
@@ -223,11 +223,11 @@ export class ModuleArchives {
           requestedAt,
         })
       },
-      call.leaving,
+      call.cancelSignal,
     )
     progress().requestedAt = performance.now()
     const outcome = joined ? 'coalesced' : 'miss'
-    const isSettled = settledWithin(untilAborted(done, call.leaving), call.deadline.remainingMs())
+    const isSettled = settledWithin(untilAborted(done, call.cancelSignal), call.deadline.remainingMs())
     if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
       done.catch((error: unknown) => {
         // A purge stops only the requests that came before it.
@@ -236,7 +236,7 @@ export class ModuleArchives {
       })
       return { progress: progress(), outcome }
     }
-    return { value: (await untilAborted(done, call.leaving)).state, outcome }
+    return { value: (await untilAborted(done, call.cancelSignal)).state, outcome }
   }
 
   /** With `expected`, only the archive with this digest. */

@@ -37,7 +37,7 @@ export interface FetchRequest {
 }
 
 export interface ModuleFetchesParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
   readonly lists: ModuleLists
   readonly recorder: ModuleRecorder
   readonly sources: Sources
@@ -78,18 +78,18 @@ export class ModuleFetches {
 
   /** See `ModuleOriginFetch.locate`. */
   async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
-    const { cachedModules, lists, sources } = this.#parts
+    const { moduleStore, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCached(formatModuleName(id))
-    const { hops, abandoned: leaving } = request
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
+    const { hops, abandoned: cancelSignal } = request
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, call)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
     request.onLocated?.(getServedSubdirectory(location))
     return async (first) => {
-      const own = await cachedModules.recall(id)
+      const own = await moduleStore.findIncludingRemoved(id)
       const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
-      const pinned = earlier ?? (await cachedModules.recallOtherSpelling(id))
+      const pinned = earlier ?? (await moduleStore.findCaseVariant(id))
       const checkContent = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
       await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
       return await this.#record(id, packed, { spelling, tieOrder, before: earlier, earlier: statesOf(earlier) })
@@ -101,7 +101,7 @@ export class ModuleFetches {
    * reported, and the cached commit stays.
    * @throws MirrorError `UPSTREAM_*`, `MODULE_*`, `STORAGE_*`
    */
-  async follow(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
+  async checkForMovedRef(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
     const { revision, source: cachedSource } = cached.state
     if (revision.kind === 'archive') return cached
     const location = await this.#locate(id, cached.spelling, request)
@@ -136,14 +136,14 @@ export class ModuleFetches {
    * only to the new files.
    * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; any error from `fetch`
    */
-  async review(
+  async refetch(
     id: ModuleId,
     cached: ModuleRecord,
     { replace, ...request }: FetchRequest & { replace: boolean },
   ): Promise<ModuleRecord> {
     const { lists } = this.#parts
-    const { hops, abandoned: leaving } = request
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
+    const { hops, abandoned: cancelSignal } = request
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, call)
     const location = await this.#locate(id, spelling, request)
     const checkContent = (offered: Offered): void => {
@@ -185,11 +185,7 @@ export class ModuleFetches {
     observer.downloading(1)
     const packed = await this.#withTimeout(filesMs, { id, request }, ({ signal, hops }) => {
       const open = () => this.#upstream(id).open(location, { signal, hops })
-      return recorder.pack(
-        id,
-        { open, source, subfolder: getServedSubdirectory(location) },
-        { judge: checkContent, signal },
-      )
+      return recorder.pack(id, { open, source, subfolder: getServedSubdirectory(location) }, { checkContent, signal })
     }).finally(() => observer.downloading(-1))
     const { revision, digest, size, files } = packed.state
     log.info({ module: formatModuleName(id), source, revision, digest, size, files }, 'fetched a module')
@@ -197,7 +193,7 @@ export class ModuleFetches {
   }
 
   async #record(id: ModuleId, packed: PackedArchive, change: RecordedChange): Promise<ModuleRecord> {
-    const record = await this.#parts.recorder.keep(id, packed, change)
+    const record = await this.#parts.recorder.record(id, packed, change)
     this.#moved.delete(formatModuleName(id))
     return record
   }

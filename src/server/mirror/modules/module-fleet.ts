@@ -33,7 +33,7 @@ export interface FleetModules {
    */
   fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
   /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
-  keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>
+  record(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */
   find(id: ModuleId): Promise<ModuleRecord | undefined>
   /** Caches an archive to which another replica may have sent a client, if the bucket has it. */

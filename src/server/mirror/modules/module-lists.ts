@@ -23,7 +23,7 @@ import type { ModuleRecord } from './module-record.ts'
 type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>
 
 export interface ModuleListsParts extends OriginListsParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
   readonly sources: Sources
   readonly upstreamFor: ModuleUpstreamFor
   readonly fleet: FleetVersions<ModuleAddress, CachedVersion>
@@ -37,15 +37,15 @@ export class ModuleLists {
   readonly #lists: OriginLists<ModuleAddress, ModuleVersions>
 
   constructor(parts: ModuleListsParts) {
-    const { cachedModules, upstreamFor } = parts
-    this.#cachedModules = cachedModules
+    const { moduleStore, upstreamFor } = parts
+    this.#cachedModules = moduleStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
       name: 'module',
       formatAddress: formatModuleAddress,
       parse: parseStoredModuleVersions,
-      ask: async (address, request) => {
+      fetch: async (address, request) => {
         const upstream = upstreamFor(address.hostname)
         if (upstream === undefined) throw notCached(formatModuleAddress(address))
         return await upstream.versions(address, request)
@@ -102,8 +102,8 @@ export class ModuleLists {
   }
 
   /** See `ModuleStore.listCaseVariants`. */
-  spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
-    return this.#cachedModules.spellings(address)
+  listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
+    return this.#cachedModules.listCaseVariants(address)
   }
 
   /** See `ModuleRecord.tieOrder`. Does not query the origin. */
@@ -121,8 +121,8 @@ export class ModuleLists {
   }
 
   /** The cached state of the origin's list. Does not query the origin. */
-  remembered(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
-    return this.#lists.remembered(address)
+  peek(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
+    return this.#lists.peek(address)
   }
 
   /** Waits until no origin is being queried for a list. */
@@ -149,7 +149,7 @@ export class ModuleLists {
   }
 
   async #lastListed(address: ModuleAddress): Promise<Version[]> {
-    const { found } = await this.#lists.remembered(address)
+    const { found } = await this.#lists.peek(address)
     return found !== undefined && 'list' in found ? versionsOf(found.list.versions) : []
   }
 }

@@ -19,7 +19,7 @@ const MAX_EARLIER_STATES = 5
 const MAX_COPIES = 5
 
 export interface ModuleRecorderParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
   readonly holds: BlobHolds
   readonly blobs: BlobStore
   readonly fleet: FleetModules
@@ -65,10 +65,10 @@ export class ModuleRecorder {
   async pack(
     id: ModuleId,
     { open, source, subfolder }: ModuleFiles,
-    { judge, signal }: { judge: Judge; signal: AbortSignal },
+    { checkContent, signal }: { checkContent: Judge; signal: AbortSignal },
   ): Promise<PackedArchive> {
-    const { cachedModules, blobs, holds, now, log } = this.#parts
-    const epoch = cachedModules.epochOf(id)
+    const { moduleStore, blobs, holds, now, log } = this.#parts
+    const epoch = moduleStore.epochOf(id)
     // Before the tree is opened: if the disk is full, nothing is downloaded for it.
     await using incoming = await blobs.create()
     await using tree = await open()
@@ -80,7 +80,7 @@ export class ModuleRecorder {
     const { revision } = tree
     const files = withEscapedCopy(tree.files, subfolder)
     const { tarDigest, unpackedBytes } = await packModule({ files }, incoming, signal)
-    judge({ tarDigest, digest: incoming.digest(), revision })
+    checkContent({ tarDigest, digest: incoming.digest(), revision })
     await using held = new AsyncDisposableStack()
     held.use(await holds.hold(incoming.digest(), 'recording'))
     const { digest, size } = await incoming.commit()
@@ -105,12 +105,12 @@ export class ModuleRecorder {
    * Writes the record, unless an operator has replaced it since `before`.
    * @throws MirrorError `ITEM_PURGED`, `RELEASE_CHANGED`, `STORAGE_*`
    */
-  async keep(
+  async record(
     id: ModuleId,
     { state, assertWanted }: Pick<PackedArchive, 'state' | 'assertWanted'>,
     { spelling, before, earlier, tieOrder = before?.tieOrder }: RecordedChange,
   ): Promise<ModuleRecord> {
-    const { cachedModules, fleet } = this.#parts
+    const { moduleStore, fleet } = this.#parts
     const record: ModuleRecord = {
       format: 1,
       address: formatModuleAddress(id.address),
@@ -120,14 +120,14 @@ export class ModuleRecorder {
       state,
       earlier: earlier.filter(({ digest }) => digest !== state.digest).slice(0, MAX_EARLIER_STATES),
     }
-    const shared = await fleet.keep(id, { record, before, assertWanted })
+    const shared = await fleet.record(id, { record, before, assertWanted })
     if (shared !== undefined) return shared
-    using version = await cachedModules.lock(id)
+    using version = await moduleStore.lock(id)
     assertWanted()
-    const { recalled } = version
-    if (recalled !== undefined && recalled.state.digest !== before?.state.digest) {
-      if (version.items.length > 0) return recalled
-      assertUnchanged(id, recalled.state, state)
+    const { existing } = version
+    if (existing !== undefined && existing.state.digest !== before?.state.digest) {
+      if (version.items.length > 0) return existing
+      assertUnchanged(id, existing.state, state)
     }
     await version.save(record)
     return record

@@ -40,14 +40,14 @@ export class Modules {
   async listVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.list(address, call),
-      versionsOf: (versions) => versions,
-      keep: (_, visible) => [...visible],
+      getVersions: (versions) => versions,
+      filter: (_, visible) => [...visible],
     })
   }
 
   /** The recorded addresses that equal this one except for letter case. Not filtered for any caller. */
-  spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
-    return this.#parts.lists.spellings(address)
+  listCaseVariants(address: ModuleAddress): Promise<ModuleAddress[]> {
+    return this.#parts.lists.listCaseVariants(address)
   }
 
   /**
@@ -57,8 +57,8 @@ export class Modules {
   async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
-      versionsOf: ({ versions }) => versions,
-      keep: ({ source }, visible) => ({ source, versions: [...visible] }),
+      getVersions: ({ versions }) => versions,
+      filter: ({ source }, visible) => ({ source, versions: [...visible] }),
     })
   }
 

@@ -41,7 +41,7 @@ export class SourceChecks {
     const hit = { value: cached.state, outcome: 'hit' } as const
     if (revision.kind === 'archive' || sources.isSealed(hostname)) return hit
     const name = formatModuleName(id)
-    const earlier = this.#revalidator.failureOf(name)?.error
+    const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
     const check = refreshFor(call, { name, hostname }, (abandoned) =>
       this.#check(id, cached, { hops: call.hops, abandoned }),
@@ -63,7 +63,7 @@ export class SourceChecks {
   /** When the repository was last queried, in milliseconds since 1970. */
   checkedAt(id: ModuleId): number | undefined {
     const name = formatModuleName(id)
-    return Math.max(this.#confirmedAt.peek(name) ?? 0, this.#revalidator.failureOf(name)?.at ?? 0) || undefined
+    return Math.max(this.#confirmedAt.peek(name) ?? 0, this.#revalidator.getLastFailure(name)?.at ?? 0) || undefined
   }
 
   /** Waits until nothing is being checked. */
@@ -75,7 +75,7 @@ export class SourceChecks {
     const { fetches, log } = this.#parts
     const name = formatModuleName(id)
     try {
-      const record = await fetches.follow(id, cached, request)
+      const record = await fetches.checkForMovedRef(id, cached, request)
       this.confirm(id)
       return record
     } catch (error) {

@@ -34,7 +34,7 @@ export type FindUnsafety = (path: string) => Promise<string | undefined>
 export interface DownloadParts {
   readonly blobs: BlobStore
   readonly delivery: Delivery
-  readonly findUnsafety: FindUnsafety
+  readonly findUnsafeEntry: FindUnsafety
   readonly observer: MirrorObserver
 }
 
@@ -120,12 +120,12 @@ function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePac
 async function assertSafe(
   name: string,
   { authentication, archiveUrl, digest, filename }: ReleasePackage,
-  { blobs, findUnsafety }: DownloadParts,
+  { blobs, findUnsafeEntry }: DownloadParts,
 ): Promise<void> {
   if (authentication.rule === 'signed-checksums') return
   await using file = await blobs.localFile(digest)
   if (file === undefined) throw vanished(name)
-  const reason = await findUnsafety(file.path).catch((error: unknown) => {
+  const reason = await findUnsafeEntry(file.path).catch((error: unknown) => {
     throw new MirrorError('STORAGE_FAILED', `${name} cannot be read from the store`, { operation: 'read' }, error)
   })
   if (reason === undefined) return

@@ -23,7 +23,7 @@ import type { Releases } from './releases.ts'
 const MAX_RATE_LIMIT_WAIT_MS = 180_000
 
 export interface ArchiveFetchParts extends DownloadParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly holds: BlobHolds
   readonly releases: Releases
   readonly hashes: PackageHashes
@@ -41,7 +41,7 @@ export interface ArchiveFetch {
   readonly progress: ArchiveProgress
   /** Fires when no one wants the archive any more, or the mirror stops. */
   readonly signal: AbortSignal
-  readonly refusals: ArchiveRefusals
+  readonly rejections: ArchiveRefusals
 }
 
 /**
@@ -59,7 +59,7 @@ export async function fetchArchive(
   if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
   await fleet.prepare(id, fetch.signal)
   const published = await resolvePackage(id, fetch, parts)
-  fetch.refusals.assertNone(id, published.digest)
+  fetch.rejections.assertNotRejected(id, published.digest)
   // So that a second attempt finds the bytes that the first one has verified.
   await using _hold = await holds.hold(published.digest, 'recording')
   const first = await tryDownload(id, published, fetch, parts)
@@ -104,21 +104,21 @@ export async function storeArchive(
 }
 
 async function resolvePackage(id: PackageId, fetch: ArchiveFetch, parts: ArchiveFetchParts): Promise<ReleasePackage> {
-  const isAnnounced = (await parts.cachedProviders.find(id)).release !== undefined
+  const isAnnounced = (await parts.providerStore.find(id)).release !== undefined
   const waitLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
   return (await waitForOrigin(() => parts.releases.getPackage(id, createMetadataContext(fetch)), waitLimits)).value
     .published
 }
 
 function createMetadataContext({ hops, signal }: ArchiveFetch): Call {
-  return { ...ownCall(), hops, leaving: signal }
+  return { ...ownCall(), hops, cancelSignal: signal }
 }
 
 /** Returns an error instead of throwing it if a second attempt may help. */
 async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
-  { hops, progress, signal, refusals, previous }: ArchiveFetch & { previous?: { error?: unknown } },
+  { hops, progress, signal, rejections, previous }: ArchiveFetch & { previous?: { error?: unknown } },
   parts: ArchiveFetchParts,
 ): Promise<{ record?: ArchiveRecord | undefined; error?: unknown }> {
   const upstream = parts.upstreamFor(id.address.hostname)
@@ -128,11 +128,11 @@ async function tryDownload(
     return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
   } catch (error) {
     if (previous === undefined && !signal.aborted && mayBeOutdated(error)) return { error }
-    const isRepublished = parts.releases.remembered(id).check?.changed?.adopted === false
+    const isRepublished = parts.releases.getLastCheck(id).check?.changed?.adopted === false
     if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
       error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseName(id)} --accept"`
-    if (isMirrorError(error) && isFinal(error, previous?.error)) refusals.add(id, published.digest, error)
-    if (isRefusal(error)) parts.observer.judged(error.code)
+    if (isMirrorError(error) && isFinal(error, previous?.error)) rejections.add(id, published.digest, error)
+    if (isRefusal(error)) parts.observer.verificationEnded(error.code)
     throw error
   }
 }
@@ -141,12 +141,12 @@ async function tryDownload(
 async function recordArchive(
   id: PackageId,
   { published, size }: { published: ReleasePackage; size: number },
-  { cachedProviders, releases, now }: ArchiveFetchParts,
+  { providerStore, releases, now }: ArchiveFetchParts,
 ): Promise<ArchiveRecord | undefined> {
-  using version = await cachedProviders.lock(id)
+  using version = await providerStore.lock(id)
   const { release, frozen } = version.cached
   if (release?.platforms[formatPlatform(id.platform)]?.digest !== published.digest) {
-    const unsaved = releases.remembered(id).check?.unsaved
+    const unsaved = releases.getLastCheck(id).check?.unsaved
     if (unsaved !== undefined) throw unsaved.error
     return undefined
   }

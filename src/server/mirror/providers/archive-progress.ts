@@ -99,7 +99,7 @@ export class ArchiveProgress {
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#readyAtLastWake = this.#attempt?.ready ?? 0
-    this.#changes.happened()
+    this.#changes.notify()
   }
 }
 
@@ -126,10 +126,10 @@ export class ArrivingArchive implements BlobReader {
   async read(buffer: Uint8Array, position: number, length: number): Promise<number> {
     const attempt = this.#attempt
     await this.whenReadable(position)
-    attempt.assertSound()
+    attempt.throwIfFailed()
     if (position >= attempt.ready) return 0
     const count = await attempt.reader.read(buffer, position, Math.min(length, attempt.ready - position))
-    attempt.assertSound()
+    attempt.throwIfFailed()
     return count
   }
 
@@ -140,9 +140,9 @@ export class ArrivingArchive implements BlobReader {
   async whenReadable(position: number): Promise<void> {
     const attempt = this.#attempt
     for (;;) {
-      attempt.assertSound()
+      attempt.throwIfFailed()
       if (this.#closed) throw new MirrorError('STORAGE_FAILED', 'this archive is closed', { operation: 'read' })
-      if (position < attempt.ready || attempt.whole) return
+      if (position < attempt.ready || attempt.isComplete) return
       await attempt.changes.next
     }
   }
@@ -151,7 +151,7 @@ export class ArrivingArchive implements BlobReader {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#closed) return
     this.#closed = true
-    this.#attempt.changes.happened()
+    this.#attempt.changes.notify()
     await this.#attempt.leave()
   }
 }
@@ -163,7 +163,7 @@ class Attempt {
   readonly reader: BlobReader
   /** How many bytes from the start may be served. */
   ready = 0
-  whole = false
+  isComplete = false
   readonly #bytes: ArrivingBytes
   #failure: { readonly error: unknown } | undefined
   /** The download itself, until it ends, and all readers. */
@@ -189,7 +189,7 @@ class Attempt {
     else if (size !== incoming.size) this.abandon('the archive does not have the announced length')
     else {
       this.ready = size
-      this.whole = true
+      this.isComplete = true
       void this.leave()
     }
   }
@@ -200,7 +200,7 @@ class Attempt {
     void this.reader[Symbol.asyncDispose]()
   }
 
-  assertSound(): void {
+  throwIfFailed(): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
@@ -228,7 +228,7 @@ class ChangeNotifier {
     return this.#next.promise
   }
 
-  happened(): void {
+  notify(): void {
     const { resolve } = this.#next
     this.#next = Promise.withResolvers<void>()
     resolve()

@@ -30,7 +30,7 @@ export class ArchiveRefusals {
   }
 
   /** @throws MirrorError the cached reason, if the archive was rejected recently */
-  assertNone(id: PackageId, published: Sha256): void {
+  assertNotRejected(id: PackageId, published: Sha256): void {
     const rejection = this.#rejections.get(formatPackageName(id))
     if (rejection?.published === published && isYoung(this.#now() - rejection.at, REJECTION_TTL_MS))
       throw rejection.error

@@ -115,7 +115,7 @@ export class Archives {
     if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
     try {
-      const value = await untilAborted(flight.done, call.leaving)
+      const value = await untilAborted(flight.done, call.cancelSignal)
       if (publish) await this.#publish(id, call)
       return { value, outcome: toCacheOutcome(flight) }
     } finally {
@@ -133,7 +133,7 @@ export class Archives {
     const cached = await this.findShared(id)
     if (cached !== undefined && (await isIntact(this.#parts.blobs, cached.digest)))
       return { value: cached, outcome: 'hit' }
-    const { release } = await this.#parts.cachedProviders.find(id)
+    const { release } = await this.#parts.providerStore.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
     const source = { open, progress: new ArchiveProgress(), signal: this.#parts.shutdown }
     const record = published && (await storeArchive(id, published, source, this.#parts))
@@ -174,12 +174,12 @@ export class Archives {
   }
 
   /** Why the last download of an archive failed, if none has succeeded since. `at` is in milliseconds since 1970. */
-  failureOf(id: PackageId): { readonly at: number; readonly error: MirrorError } | undefined {
+  getLastFailure(id: PackageId): { readonly at: number; readonly error: MirrorError } | undefined {
     return this.#failures.peek(formatPackageName(id))
   }
 
   /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
-  forgetRefusals(scope: RefusalScope): void {
+  clearRejections(scope: RefusalScope): void {
     this.#rejections.forget(scope)
   }
 
@@ -190,11 +190,11 @@ export class Archives {
 
   /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
   async #publish(id: PackageId, call?: Call): Promise<void> {
-    await untilAborted(this.#parts.fleet.publish(id), call?.leaving)
+    await untilAborted(this.#parts.fleet.publish(id), call?.cancelSignal)
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
-    const { archives } = await this.#parts.cachedProviders.find(id)
+    const { archives } = await this.#parts.providerStore.find(id)
     return archives.get(formatPlatform(id.platform))
   }
 
@@ -212,12 +212,12 @@ export class Archives {
   }
 
   /** Starts the one download of an archive, or joins it. */
-  #fetch(id: PackageId, { hops, leaving }: Call): Flight<ArchiveRecord, ArchiveProgress> {
+  #fetch(id: PackageId, { hops, cancelSignal }: Call): Flight<ArchiveRecord, ArchiveProgress> {
     const name = formatPackageName(id)
     const work = async (progress: ArchiveProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
-        const record = await fetchArchive(id, { hops, progress, signal, refusals: this.#rejections }, this.#parts)
+        const record = await fetchArchive(id, { hops, progress, signal, rejections: this.#rejections }, this.#parts)
         this.#failures.delete(name)
         progress.release(record.digest)
         return record
@@ -227,7 +227,7 @@ export class Archives {
         throw error
       }
     }
-    const flight = this.#flights.run(name, work, leaving)
+    const flight = this.#flights.run(name, work, cancelSignal)
     flight.progress().requestedAt = performance.now()
     return flight
   }

@@ -30,7 +30,7 @@ export interface DownloadFacts {
 }
 
 export interface DownloadDocumentsParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly releases: Releases
   readonly hashes: PackageHashes
   readonly sources: Sources
@@ -85,8 +85,8 @@ export class DownloadDocuments {
    *   lost and cannot be fetched again
    */
   async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
-    const { releases, cachedProviders, sources, signer, fleet } = this.#parts
-    let stored = await releases.readEvidence(id, digest)
+    const { releases, providerStore, sources, signer, fleet } = this.#parts
+    let stored = await releases.readVerificationFile(id, digest)
     const findSigned = async (release: Release | undefined) => {
       const signed = release && (await this.#sign(id, release))
       return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? 'unknown'
@@ -94,13 +94,13 @@ export class DownloadDocuments {
     if (stored === 'unknown') {
       const mayFetch = signer?.isNetworkMirror(id.address.hostname)
       stored = await findSigned(
-        (mayFetch ? (await releases.get(id, call)).value : await cachedProviders.find(id)).release,
+        (mayFetch ? (await releases.get(id, call)).value : await providerStore.find(id)).release,
       )
     }
     // Another replica may have served the metadata.
-    if (typeof stored !== 'object' && fleet.doubt(id)) {
+    if (typeof stored !== 'object' && fleet.invalidate(id)) {
       const { value, reason } = await releases.get(id, call)
-      stored = await releases.readEvidence(id, digest)
+      stored = await releases.readVerificationFile(id, digest)
       if (stored === 'unknown') stored = await findSigned(value.release)
       if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
     }
@@ -108,7 +108,7 @@ export class DownloadDocuments {
     if (stored === 'unknown') throw unknownChecksumsError(id, digest)
     const isSealed = sources.isSealed(id.address.hostname)
     const refreshed = isSealed ? undefined : await releases.refresh(id, call)
-    const found = await releases.readEvidence(id, digest)
+    const found = await releases.readVerificationFile(id, digest)
     if (typeof found === 'object') return { value: found, outcome: 'miss' }
     throw refreshed?.reason ?? verificationFilesLostError(id)
   }
@@ -139,7 +139,7 @@ export class DownloadDocuments {
   }
 
   async #readBytes(id: ReleaseId, digest: Sha256): Promise<Uint8Array | undefined> {
-    const bytes = await this.#parts.releases.readEvidence(id, digest)
+    const bytes = await this.#parts.releases.readVerificationFile(id, digest)
     return typeof bytes === 'object' ? bytes : undefined
   }
 
@@ -175,8 +175,8 @@ export class DownloadDocuments {
   }
 
   async #knownPackages(id: ReleaseId, release: Release): Promise<Map<string, KnownPackage>> {
-    const { cachedProviders, hashes } = this.#parts
-    const { archives } = await cachedProviders.find(id)
+    const { providerStore, hashes } = this.#parts
+    const { archives } = await providerStore.find(id)
     const known = new Map<string, KnownPackage>()
     for (const [name, { digest, statedHashes }] of Object.entries(release.platforms)) {
       const archive = archives.get(name)

@@ -75,8 +75,8 @@ export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease
   for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
   for (const { platform, upstreamUrl, detail } of absent) {
     const name = formatPlatform(platform)
-    const said = detail === undefined ? '' : `; the origin says: ${detail}`
-    problems.set(name, platformNotFound(id, name, { said, upstreamUrl, upstreamStatus: 404 }))
+    const suffix = detail === undefined ? '' : `; the origin says: ${detail}`
+    problems.set(name, platformNotFound(id, name, { suffix, upstreamUrl, upstreamStatus: 404 }))
   }
   return problems
 }
@@ -85,9 +85,9 @@ export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease
 export function platformNotFound(
   id: ReleaseId,
   platform: string,
-  { said = '', ...upstream }: { said?: string; upstreamUrl?: string; upstreamStatus?: number } = {},
+  { suffix = '', ...upstream }: { suffix?: string; upstreamUrl?: string; upstreamStatus?: number } = {},
 ): MirrorError<'PLATFORM_NOT_FOUND'> {
-  const message = `${formatReleaseName(id)} is not published for ${platform}${said}`
+  const message = `${formatReleaseName(id)} is not published for ${platform}${suffix}`
   const address = formatProviderAddress(id.address)
   return new MirrorError('PLATFORM_NOT_FOUND', message, { address, version: id.version, platform, ...upstream })
 }

@@ -56,7 +56,7 @@ export class LockedVersion implements LockedItems {
     const archives = inService(this.#cached.archives, release)
     return this.#write({ ...this.#cached, release, archives }, ({ store, inventory }) =>
       // After the write, because reconciling the inventory drops verification files that have no record.
-      store.put(releaseKey(this.id), release).finally(() => inventory.addEvidence(evidenceOf(release))),
+      store.put(releaseKey(this.id), release).finally(() => inventory.addVerificationFiles(evidenceOf(release))),
     )
   }
 

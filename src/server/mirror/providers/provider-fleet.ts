@@ -15,9 +15,9 @@ export interface FleetReleases {
    * Adopts the fleet's release, if any, and then runs `lookUp`. If the bucket fails, a result that may be incomplete is
    * marked stale.
    */
-  consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
+  syncAndLookUp<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   /** Makes the next `syncAndLookUp` read the bucket, however fresh the release is. False if there is no bucket. */
-  doubt(id: ReleaseId): boolean
+  invalidate(id: ReleaseId): boolean
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
   checked(id: ReleaseId): void
   /**

@@ -22,7 +22,7 @@ export interface DescribedVersions {
 }
 
 export interface ProviderListsParts extends OriginListsParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly sources: Sources
   readonly upstreamFor: UpstreamFor
   readonly fleet: FleetVersions<ProviderAddress, VersionEntry>
@@ -36,16 +36,16 @@ export class ProviderLists {
   readonly #lists: OriginLists<ProviderAddress, ProviderVersions>
 
   constructor(parts: ProviderListsParts) {
-    const { cachedProviders, upstreamFor } = parts
-    this.#cachedProviders = cachedProviders
+    const { providerStore, upstreamFor } = parts
+    this.#cachedProviders = providerStore
     this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
       name: 'provider',
       formatAddress: formatProviderAddress,
       parse: parseStoredVersions,
-      onChange: (address) => cachedProviders.epochs.end(formatProviderAddress(address)),
-      ask: async (address, request) => {
+      onChange: (address) => providerStore.epochs.end(formatProviderAddress(address)),
+      fetch: async (address, request) => {
         const upstream = upstreamFor(address.hostname)
         if (upstream === undefined) throw notCached(formatProviderAddress(address))
         return await upstream.versions(address, request)
@@ -98,8 +98,8 @@ export class ProviderLists {
   }
 
   /** The cached state of the origin's list. Does not query the origin. */
-  remembered(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
-    return this.#lists.remembered(address)
+  peek(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
+    return this.#lists.peek(address)
   }
 
   /** Waits until no origin is being queried for a list. */

@@ -44,7 +44,7 @@ export interface PublishedFile {
 }
 
 export interface ProvidersParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly lists: ProviderLists
   readonly releases: Releases
   readonly archives: Archives
@@ -72,12 +72,12 @@ export class Providers {
    * @throws the same errors as `ProviderVersionLists.list`
    */
   async listVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
-    const { cachedProviders, lists } = this.#parts
+    const { providerStore, lists } = this.#parts
     return await listVisible<readonly Version[]>(view, { kind: 'provider', address }, call, {
       get: async () =>
-        limitToEpoch(cachedProviders.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
-      versionsOf: (versions) => versions,
-      keep: (_, visible) => [...visible],
+        limitToEpoch(providerStore.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+      getVersions: (versions) => versions,
+      filter: (_, visible) => [...visible],
     })
   }
 
@@ -88,8 +88,8 @@ export class Providers {
   async describeVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
     return await listVisible(view, { kind: 'provider', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
-      versionsOf: ({ versions }) => versions.map(({ version }) => version),
-      keep: ({ versions, warnings }, visible, notices) => ({
+      getVersions: ({ versions }) => versions.map(({ version }) => version),
+      filter: ({ versions, warnings }, visible, notices) => ({
         versions: versions.filter(({ version }) => visible.has(version)),
         warnings: [...warnings, ...notices],
       }),
@@ -120,12 +120,12 @@ export class Providers {
   }
 
   async #listPackages(id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
-    const { cachedProviders, releases, hashes, sources } = this.#parts
-    const epoch = cachedProviders.epochs.of(formatProviderAddress(id.address))
+    const { providerStore, releases, hashes, sources } = this.#parts
+    const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, call)
     const { release, inferred, unanswered } = result.value
     if (unanswered !== undefined) throw unanswered
-    const { archives } = await cachedProviders.find(id)
+    const { archives } = await providerStore.find(id)
     const isSealed = sources.isSealed(id.address.hostname)
     const packages: ListedPackage[] = []
     let hasAllHashes = true
@@ -167,7 +167,12 @@ export class Providers {
    * The SHA256SUMS that covers all platforms of a program, or its signature.
    * @throws the same errors as `ReleaseCache.get`, `readChecksums`
    */
-  async readSigned(view: View, id: ReleaseId, file: keyof Checksums, call: Call): Promise<CacheResult<Uint8Array>> {
+  async readProgramChecksums(
+    view: View,
+    id: ReleaseId,
+    file: keyof Checksums,
+    call: Call,
+  ): Promise<CacheResult<Uint8Array>> {
     const { releases, downloads } = this.#parts
     return await this.#ifVisible(view, id, call, async () => {
       const result = await releases.get(id, call)

@@ -73,7 +73,7 @@ export class ReleaseChecks {
   constructor(parts: ReleaseChecksParts, recorder: ReleaseRecorder) {
     this.#parts = parts
     this.#recorder = recorder
-    parts.cachedProviders.onForgotten = (id) => this.forget(id)
+    parts.providerStore.onForgotten = (id) => this.forget(id)
     this.#flights = new SingleFlight({ clientWork: parts.clientWork })
     this.#confirmations = new SingleFlight({ clientWork: parts.clientWork })
   }
@@ -84,7 +84,7 @@ export class ReleaseChecks {
   }
 
   /** Like `find`, also with the last failure. */
-  remembered(id: ReleaseId): RememberedCheck {
+  getLastCheck(id: ReleaseId): RememberedCheck {
     const name = formatReleaseName(id)
     return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
   }
@@ -93,7 +93,7 @@ export class ReleaseChecks {
   forget(id: ReleaseId): void {
     this.#checks.delete(formatReleaseName(id))
     this.#failures.delete(formatReleaseName(id))
-    this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
+    this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
   }
 
   /** Waits until no origin is being queried. */
@@ -104,7 +104,10 @@ export class ReleaseChecks {
   }
 
   /** See `ReleaseCache.refetch`. */
-  async review(id: ReleaseId, { hops, replace }: { hops: readonly string[]; replace: boolean }): Promise<ReleaseCheck> {
+  async refetch(
+    id: ReleaseId,
+    { hops, replace }: { hops: readonly string[]; replace: boolean },
+  ): Promise<ReleaseCheck> {
     const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
       this.#fetch(id, { hops, documents: 'all', abandoned }, { replace }),
@@ -113,24 +116,24 @@ export class ReleaseChecks {
   }
 
   /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
-  ask(id: ReleaseId, { call, documents }: { call: Call; documents: 'needed' | 'all' }): Flight<ReleaseCheck> {
+  startCheck(id: ReleaseId, { call, documents }: { call: Call; documents: 'needed' | 'all' }): Flight<ReleaseCheck> {
     const name = formatReleaseName(id)
     return this.#flights.run(
       documents === 'all' ? `${name} (all)` : name,
       (_, abandoned) => this.#check(id, { hops: call.hops, documents, abandoned }),
-      call.leaving,
+      call.cancelSignal,
     )
   }
 
   /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
-  async getDocument(id: PackageId, call: Call): Promise<KnownRelease> {
-    const { hops, deadline, leaving } = call
+  async fetchPackageMetadata(id: PackageId, call: Call): Promise<KnownRelease> {
+    const { hops, deadline, cancelSignal } = call
     const running = this.#running.get(formatReleaseName(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
-    const { release } = await this.#parts.cachedProviders.find(id)
+    const { release } = await this.#parts.providerStore.find(id)
     if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
-      const request = { cached: await this.#parts.cachedProviders.find(id), hops, abandoned }
+      const request = { cached: await this.#parts.providerStore.find(id), hops, abandoned }
       const first = await fetchPackage(id, { ...request, checksums: 'stored' }, this.#parts)
       // The release may have new files or a new key.
       const { listed, offered } =
@@ -142,10 +145,10 @@ export class ReleaseChecks {
       const accepted = await this.#recorder.accept(id.address, listed, offered)
       return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
     }
-    const { done, ageMs } = this.#flights.run(formatPackageName(id), work, leaving)
+    const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PATIENCE_MS) {
-      const again = this.ask(id, { call, documents: 'all' })
+      const again = this.startCheck(id, { call, documents: 'all' })
       return (await waitFor(again.done, deadline.signal, awaited(id))).known
     }
     return (await waitFor(done, deadline.signal, awaited(id))).known
@@ -159,17 +162,18 @@ export class ReleaseChecks {
     const { done, ageMs } = this.#confirmations.run(
       formatPackageName(id),
       (_, abandoned) => this.#confirm(id, { hops: call.hops, abandoned }),
-      call.leaving,
+      call.cancelSignal,
     )
     if (!(await settledWithin(done, this.#parts.freshness().graceMs - ageMs))) return undefined
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     if (known !== 'contradicted') return known
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
-    return (await waitFor(this.ask(id, { call, documents: 'all' }).done, call.deadline.signal, awaited(id))).known
+    return (await waitFor(this.startCheck(id, { call, documents: 'all' }).done, call.deadline.signal, awaited(id)))
+      .known
   }
 
   async #confirm(id: PackageId, request: Omit<ReleaseQuestion, 'documents'>): Promise<Confirmation> {
-    const cached = await this.#parts.cachedProviders.find(id)
+    const cached = await this.#parts.providerStore.find(id)
     const { listed, offered } = await fetchPackage(id, { ...request, cached, checksums: 'stored' }, this.#parts)
     if (offered.absent.length + offered.refused.length > 0) return 'contradicted'
     if (offered.packages.length === 0) return undefined
@@ -189,7 +193,7 @@ export class ReleaseChecks {
     this.#originLimits.set(hostname, limit)
     const work = async (abandoned: AbortSignal): Promise<void> => {
       await sleep(DEFERRED_FETCH_DELAY_MS, undefined, { signal: abandoned, ref: false })
-      if ((await this.#parts.cachedProviders.find(id)).release?.complete) return
+      if ((await this.#parts.providerStore.find(id)).release?.complete) return
       const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
       this.#running.set(release, fetching)
       await fetching.finally(() => this.#running.delete(release))
@@ -203,13 +207,13 @@ export class ReleaseChecks {
   /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
   async #check(id: ReleaseId, request: ReleaseQuestion): Promise<ReleaseCheck> {
     const name = formatReleaseName(id)
-    const { now, log, cachedProviders } = this.#parts
+    const { now, log, providerStore } = this.#parts
     try {
       return await this.#fetch(id, request)
     } catch (error) {
       if (!isMirrorError(error) || request.abandoned.aborted) throw error
       this.#failures.set(name, { at: now(), error })
-      const cached = await cachedProviders.find(id)
+      const cached = await providerStore.find(id)
       const before = this.#checks.get(name)
       const known = cached.release === undefined ? before?.known : knownRelease(cached.release, before?.known)
       if (known === undefined || isEmpty(known)) throw error
@@ -223,14 +227,14 @@ export class ReleaseChecks {
 
   /** Fetches, authenticates and records the origin's current release. */
   async #fetch(id: ReleaseId, request: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
-    const cached = await this.#parts.cachedProviders.find(id)
+    const cached = await this.#parts.providerStore.find(id)
     const comparedAt = this.find(id)?.comparedAt ?? 0
     const fetched = await fetchRelease(id, { ...request, cached, comparedAt }, this.#parts)
     // An abandoned response may lack parts that the origin would have given.
     request.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
       // The response confirms a record that may have been purged since.
-      if ((await this.#parts.cachedProviders.find(id)).release === undefined) return await this.#fetch(id, request)
+      if ((await this.#parts.providerStore.find(id)).release === undefined) return await this.#fetch(id, request)
       const at = this.#parts.now()
       return this.#cacheResult(id, {
         known: knownRelease(fetched.unchanged),
@@ -249,7 +253,7 @@ export class ReleaseChecks {
   #cacheResult(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
     this.#checks.set(formatReleaseName(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
-    this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
+    this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
     this.#parts.fleet.checked(id)
     return check
   }

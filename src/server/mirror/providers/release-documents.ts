@@ -24,7 +24,7 @@ export interface DocumentsRequest {
   readonly address: ProviderAddress
   readonly listed: ListedVersion
   /** Once this aborts, one complete platform is enough. */
-  readonly patience: AbortSignal
+  readonly softDeadline: AbortSignal
   readonly deadline: Deadline
   readonly signal: AbortSignal
   readonly hops: readonly string[]
@@ -83,19 +83,19 @@ const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/
  * checksums are `stored` ones.
  */
 export async function fetchDocuments(
-  { upstream, address, listed, patience, deadline, signal, hops, authenticate }: DocumentsRequest,
+  { upstream, address, listed, softDeadline, deadline, signal, hops, authenticate }: DocumentsRequest,
   platforms: readonly Platform[],
   {
-    extend = false,
+    includeUnlistedPlatforms = false,
     deferred = [],
     stored,
-  }: Partial<Pick<ReleaseQuery, 'extend' | 'stored'>> & { deferred?: readonly Platform[] } = {},
+  }: Partial<Pick<ReleaseQuery, 'includeUnlistedPlatforms' | 'stored'>> & { deferred?: readonly Platform[] } = {},
 ): Promise<AuthenticatedRelease> {
   const { spelling } = listed
   const later = deferred.map((platform) => createDeferredPlatform({ address, version: listed.version, platform }))
   for (let attempt = 1; ; attempt++) {
     const unverified = await upstream.release(
-      { address, spelling, platforms, extend, stored, patience },
+      { address, spelling, platforms, includeUnlistedPlatforms, stored, softDeadline },
       { signal, hops },
     )
     const authenticated = await authenticate({ ...unverified, platforms: [...unverified.platforms, ...later] })

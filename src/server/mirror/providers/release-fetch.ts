@@ -29,8 +29,8 @@ export const PATIENCE_MS = 6_500
 const MAX_EAGER_PLATFORMS = 4
 
 export interface ReleaseFetchParts {
-  readonly cachedProviders: CachedProviders
-  readonly lists: Pick<ProviderLists, 'getVersion' | 'remembered'>
+  readonly providerStore: CachedProviders
+  readonly lists: Pick<ProviderLists, 'getVersion' | 'peek'>
   readonly blobs: BlobStore
   readonly upstreamFor: UpstreamFor
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
@@ -77,7 +77,7 @@ export async function fetchRelease(
   const { listed } = request
   // The checksums of a program are all that there is to fetch.
   if (findProgramAt(id.address.hostname))
-    return { listed, offered: await fetchDocuments(request, [], { extend: true }) }
+    return { listed, offered: await fetchDocuments(request, [], { includeUnlistedPlatforms: true }) }
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
@@ -88,7 +88,7 @@ export async function fetchRelease(
     const offered = await fetchAnyDocument(request, platforms)
     if (offered !== undefined) return { listed, offered: cached.release ? offered : deriveDocuments(offered) }
   }
-  return { listed, offered: await fetchDocuments(request, platforms, { extend: true }) }
+  return { listed, offered: await fetchDocuments(request, platforms, { includeUnlistedPlatforms: true }) }
 }
 
 interface PackageFetchRequest extends Omit<ReleaseQuestion, 'documents'> {
@@ -129,23 +129,23 @@ async function createMetadataRequest(
   const upstream = parts.upstreamFor(address.hostname)
   if (upstream === undefined) throw notCached(formatReleaseName(id))
   const deadline = createDeadline(parts.freshness().refreshForMs)
-  const patience = AbortSignal.timeout(maxWaitMs)
+  const softDeadline = AbortSignal.timeout(maxWaitMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
   // The URLs of a program follow from its version, so an outage of the list does not matter.
   const listed = findProgramAt(address.hostname)
     ? { version, spelling: version, protocols: [], platforms: [] }
-    : await parts.lists.getVersion(id, { deadline, hops, leaving: abandoned })
+    : await parts.lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
   const authenticate = (unverified: ReleaseClaim) => authenticateClaim(id, unverified, parts)
-  return { upstream, address, listed, patience, deadline, signal, hops, authenticate }
+  return { upstream, address, listed, softDeadline, deadline, signal, hops, authenticate }
 }
 
 /** Verification failures are returned as part of the result. */
 export async function authenticateClaim(
   { address, version }: ReleaseId,
   unverified: ReleaseClaim,
-  { cachedProviders, rulesFor, programKeys, now }: ReleaseFetchParts,
+  { providerStore, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
-  const rules = { ...rulesFor(address.hostname), everSigned: (await cachedProviders.findTrust(address)) !== undefined }
+  const rules = { ...rulesFor(address.hostname), everSigned: (await providerStore.findTrust(address)) !== undefined }
   const program = findProgramAt(address.hostname)
   const bound = program ? bindClaim(unverified, program, version, programKeys(program)) : unverified
   return authenticateRelease(bound, rules, new Date(now()))
@@ -166,7 +166,7 @@ function findProbe(
 async function isListEnough({ address, listed }: DocumentsRequest, comparedAt: number, parts: ReleaseFetchParts) {
   const { freshForMs, releasesForMs = 0 } = parts.freshness(address.hostname)
   if (listed.platforms.length === 0 || !isYoung(parts.now() - comparedAt, releasesForMs)) return false
-  const { found, failure } = await parts.lists.remembered(address)
+  const { found, failure } = await parts.lists.peek(address)
   return failure === undefined && isYoung(parts.now() - (found?.at ?? 0), freshForMs)
 }
 

@@ -48,7 +48,7 @@ export interface Adoption extends ReleaseWithEvidence {
 }
 
 export interface ReleaseRecorderParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly holds: BlobHolds
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
@@ -83,7 +83,7 @@ export class ReleaseRecorder {
   ): Promise<AcceptedRelease> {
     const id = { address, version: listed.version }
     reportVerification(formatReleaseName(id), offered, this.#parts)
-    using version = await this.#parts.cachedProviders.lock(id)
+    using version = await this.#parts.providerStore.lock(id)
     const { cached } = version
     const at = this.#parts.now()
     const problems = problemsOf(offered, id)
@@ -110,7 +110,7 @@ export class ReleaseRecorder {
     const { cached } = version
     const { release, evidence, replaces } = next
     const save = () => this.#save(version, next)
-    if (replaces && cached.frozen !== undefined) await replacement.carryOut(version, release, save)
+    if (replaces && cached.frozen !== undefined) await replacement.replace(version, release, save)
     else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(evidence))) await save()
     if (cached.frozen === undefined) await version.freeze(release.generation, new Date(now()).toISOString())
   }
@@ -121,7 +121,7 @@ export class ReleaseRecorder {
     if (next.replaces) {
       // A platform without a response would be lost, although the origin may still publish it.
       if (offered.unanswered[0] !== undefined) throw offered.unanswered[0].error
-      await replacement.carryOut(version, release, () => this.#save(version, next))
+      await replacement.replace(version, release, () => this.#save(version, next))
       return undefined
     }
     const isRecorded = isSameRelease(version.cached.release, release) && (await this.#hasAll(evidence))
@@ -143,7 +143,7 @@ export class ReleaseRecorder {
 
   /** Writes the verification files, the trust record and the release in that order, so that a crash is harmless. */
   async #save(locked: LockedVersion, { release, evidence }: ReleaseWithEvidence): Promise<void> {
-    const { cachedProviders, holds, blobs } = this.#parts
+    const { providerStore, holds, blobs } = this.#parts
     const { address } = locked.id
     await using held = new AsyncDisposableStack()
     for (const [digest, bytes] of evidence) {
@@ -153,10 +153,10 @@ export class ReleaseRecorder {
     const signed = Object.values(release.platforms)
       .map(({ authentication }) => authentication)
       .find((authentication) => authentication.rule === 'signed-checksums')
-    if (signed !== undefined && (await cachedProviders.findTrust(address)) === undefined) {
+    if (signed !== undefined && (await providerStore.findTrust(address)) === undefined) {
       const { keyId, fingerprint } = signed.signer
       const { version, recordedAt: signedSince } = release
-      await cachedProviders.saveTrust(address, { format: 1, signedSince, version, keyId, fingerprint })
+      await providerStore.saveTrust(address, { format: 1, signedSince, version, keyId, fingerprint })
     }
     await locked.saveRelease(release)
   }
@@ -173,8 +173,8 @@ function reportVerification(
   { packages, refused, unanswered, absent, notes }: AuthenticatedRelease,
   { observer, log }: Pick<ReleaseRecorderParts, 'observer' | 'log'>,
 ): void {
-  for (const { authentication } of packages) observer.judged(authentication.rule)
-  for (const { error } of refused) observer.judged(error.code)
+  for (const { authentication } of packages) observer.verificationEnded(authentication.rule)
+  for (const { error } of refused) observer.verificationEnded(error.code)
   warnOncePerCode(refused, (line) => log.warn({ release, ...line }, 'rejected platforms of a release'))
   const failed = unanswered.filter(({ isDeferred }) => !isDeferred)
   warnOncePerCode(failed, (line) => log.warn({ release, ...line }, 'no response for platforms of a release'))

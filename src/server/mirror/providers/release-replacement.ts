@@ -13,7 +13,7 @@ import type { Release } from './release-record.ts'
 import { packageItem } from './release-record.ts'
 
 export interface ReleaseReplacementParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly records: RecordStore
   readonly removal: Pick<ItemRemoval, 'removeFrom'>
   readonly log: Log
@@ -38,7 +38,7 @@ export class ReleaseReplacement {
    * the next start tries again.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `save`. Then the old generation stays
    */
-  async carryOut(version: LockedVersion, next: Release, save: () => Promise<void>): Promise<void> {
+  async replace(version: LockedVersion, next: Release, save: () => Promise<void>): Promise<void> {
     const { records, log } = this.#parts
     const { generation, recordedAt: at } = next
     await records.put(intentKey(version.id), { format: 1, generation, at })
@@ -56,14 +56,14 @@ export class ReleaseReplacement {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async resume(): Promise<void> {
-    const { cachedProviders, records, log } = this.#parts
+    const { providerStore, records, log } = this.#parts
     for await (const key of keysBelow(records, ['replacements'], 4)) {
       const [, hostname = '', namespace = '', type = '', name = ''] = key
       const version = parseVersion(name)
       const intent = intentSchema.safeParse(await records.get(key)).data
       if (version === undefined || intent === undefined) continue
       const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
-      using locked = await cachedProviders.lock(id)
+      using locked = await providerStore.lock(id)
       const { release } = locked.cached
       if (release?.generation === intent.generation) await this.#retire(locked, release, intent.at)
       else await records.delete(key)
@@ -72,11 +72,11 @@ export class ReleaseReplacement {
   }
 
   async #retire(version: LockedVersion, release: Release, at: string): Promise<void> {
-    const { cachedProviders, records, removal, log } = this.#parts
+    const { providerStore, records, removal, log } = this.#parts
     const { id } = version
     try {
       await version.freeze(release.generation, at)
-      for (const [name, archive] of await cachedProviders.records.readRetired(id)) {
+      for (const [name, archive] of await providerStore.records.readRetired(id)) {
         await removal.removeFrom(version, packageItem(`${formatReleaseName(id)} ${name}`, archive), 'invalid')
       }
       await this.#updateArchives(version, release)

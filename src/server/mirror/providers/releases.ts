@@ -60,12 +60,12 @@ export class Releases {
    *   verification code if no platform could be authenticated
    */
   get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
-    return this.#parts.fleet.consult(id, call, () => this.#get(id, call))
+    return this.#parts.fleet.syncAndLookUp(id, call, () => this.#get(id, call))
   }
 
   async #get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
-    const { cachedProviders, sources, now } = this.#parts
-    const cached = await cachedProviders.find(id)
+    const { providerStore, sources, now } = this.#parts
+    const cached = await providerStore.find(id)
     const check = this.#checks.find(id)
     const known = cached.release === undefined ? check?.known : knownRelease(cached.release, check?.known)
     if (sources.isSealed(id.address.hostname)) {
@@ -88,7 +88,7 @@ export class Releases {
   ): Promise<CacheResult<KnownRelease>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#checks.find(id)
-    const flight = this.#checks.ask(id, { call, documents: 'needed' })
+    const flight = this.#checks.startCheck(id, { call, documents: 'needed' })
     if (known === undefined || isEmpty(known)) return await this.#waitForResponse(id, flight, call)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
@@ -129,11 +129,11 @@ export class Releases {
     { value, reason }: CacheResult<KnownRelease>,
     call: Call,
   ): Promise<KnownRelease> {
-    const { sources, cachedProviders, freshness, now } = this.#parts
+    const { sources, providerStore, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
-    if (value.inferred.has(name)) return await this.#checks.getDocument(id, call)
+    if (value.inferred.has(name)) return await this.#checks.fetchPackageMetadata(id, call)
     if (!value.release.platforms[name]?.derived || reason || sources.isSealed(id.address.hostname)) return value
-    const { release, archives } = await cachedProviders.find(id)
+    const { release, archives } = await providerStore.find(id)
     if (release === undefined || archives.has(name) || this.#checks.find(id)?.changed?.adopted === false) return value
     const key = formatReleaseName(id)
     if (isYoung(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
@@ -147,7 +147,7 @@ export class Releases {
    * @throws the same errors as `get`
    */
   refresh(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
-    return this.#waitForResponse(id, this.#checks.ask(id, { call, documents: 'all' }), call)
+    return this.#waitForResponse(id, this.#checks.startCheck(id, { call, documents: 'all' }), call)
   }
 
   /**
@@ -156,11 +156,11 @@ export class Releases {
    * @throws the same errors as `get`; `RELEASE_CHANGED` without `replace`, if files changed whose release record was
    *   lost; `STORAGE_*` if a new generation cannot be written (the old one stays)
    */
-  async review(
+  async refetch(
     id: ReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
   ): Promise<AcceptedRelease> {
-    return await this.#checks.review(id, { hops, replace })
+    return await this.#checks.refetch(id, { hops, replace })
   }
 
   /**
@@ -178,7 +178,7 @@ export class Releases {
    * Accepts an operator's archive that matches a lock file, when the origin's metadata is unavailable.
    * @throws MirrorError `RELEASE_CHANGED` if it changes a frozen version; `STORAGE_*`
    */
-  async acceptLocked(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
+  async acceptFromLockFile(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
     const { address, version, platform } = id
     const listed = { version, spelling: version, protocols: [], platforms: [platform] }
     await this.#record(address, listed, lockedRelease(id, file))
@@ -203,9 +203,9 @@ export class Releases {
    * `lost` if the file is no longer stored. Does not query the origin.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async readEvidence(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
-    const { cachedProviders, blobs } = this.#parts
-    const { release } = await cachedProviders.find(id)
+  async readVerificationFile(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
+    const { providerStore, blobs } = this.#parts
+    const { release } = await providerStore.find(id)
     const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
     if (unsaved !== undefined) return unsaved
     if (release === undefined || !namesEvidence(release, digest)) return 'unknown'
@@ -213,8 +213,8 @@ export class Releases {
   }
 
   /** Does not query the origin. */
-  remembered(id: ReleaseId): RememberedCheck {
-    return this.#checks.remembered(id)
+  getLastCheck(id: ReleaseId): RememberedCheck {
+    return this.#checks.getLastCheck(id)
   }
 
   /** Waits until no origin is being queried. */

@@ -59,7 +59,7 @@ export class VersionDetails {
     const upstream = upstreamFor(id.address.hostname)
     if (upstream === undefined) throw notCached(`the description of ${formatReleaseName(id)}`)
     const deadline = createDeadline(freshness().refreshForMs)
-    const { spelling } = await lists.getVersion(id, { deadline, hops, leaving: abandoned })
+    const { spelling } = await lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
     const signal = AbortSignal.any([deadline.signal, shutdown, abandoned])
     using memory = new DisposableStack()
     const details = await upstream.details(id.address, spelling, { signal, hops, memory })

@@ -83,7 +83,7 @@ export async function openCommitFiles(
   const tree: SourceTree = new SourceTree({
     async list(directory) {
       if (names.get(directory)?.length)
-        await tree.once(`load ${directory}`, () => withTree((each) => load(directory, each)))
+        await tree.memoize(`load ${directory}`, () => withTree((each) => load(directory, each)))
       return names.get(directory)
     },
     read: (path) => texts.get(path),
@@ -95,7 +95,7 @@ export async function openCommitFiles(
   })
   const preload = (directories: readonly string[]) =>
     withTree(async (each) => {
-      for (const directory of directories) await tree.once(`load ${directory}`, () => load(directory, each))
+      for (const directory of directories) await tree.memoize(`load ${directory}`, () => load(directory, each))
     })
   return {
     tree,

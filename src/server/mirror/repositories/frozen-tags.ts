@@ -26,7 +26,7 @@ export class FrozenTags {
   }
 
   /** The paths that have frozen tags and differ from this one at most in letter case. */
-  async spellings(address: RepositoryAddress): Promise<string[]> {
+  async listCaseVariants(address: RepositoryAddress): Promise<string[]> {
     const paths: string[] = []
     for (const key of await findSpellings(this.#parts.records, recordKey(address), {
       fixed: 2,

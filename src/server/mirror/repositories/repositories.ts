@@ -51,7 +51,7 @@ export class Repositories {
   async find(view: View, requested: RepositoryAddress): Promise<RepositoryAddress> {
     assertRepositoryVisible(view, requested)
     if (!this.#parts.isAllowed(requested)) throw repositoryNotServed(requested)
-    return await this.#parts.spellings.resolve(requested)
+    return await this.#parts.caseResolver.resolve(requested)
   }
 
   /**
@@ -72,7 +72,7 @@ export class Repositories {
    * @throws the same errors as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if
    *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `send`
    */
-  async answer(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+  async serveUploadPack(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     const { space, copies, source } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
@@ -164,7 +164,8 @@ export class Repositories {
 
   async #respond(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     await send(
-      (await this.#parts.copies.answer(address, request)) ?? (await this.#respondAfterUpdate(address, request)),
+      (await this.#parts.copies.serveUploadPack(address, request)) ??
+        (await this.#respondAfterUpdate(address, request)),
     )
   }
 
@@ -184,7 +185,7 @@ export class Repositories {
       const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
       await Promise.allSettled([done])
-      const response = (await copies.has(address)) ? await copies.answer(address, request) : undefined
+      const response = (await copies.has(address)) ? await copies.serveUploadPack(address, request) : undefined
       if (response !== undefined) return response
       // An update that was already running may have begun before the commit existed.
       if (joined && tries === 1) continue

@@ -5,7 +5,7 @@ import type { Spellings } from './spellings.ts'
 
 export interface RepositoryParts extends Omit<RepositoryUpdatesParts, 'observer'> {
   readonly updates: RepositoryUpdates
-  readonly spellings: Pick<Spellings, 'resolve'>
+  readonly caseResolver: Pick<Spellings, 'resolve'>
   readonly usage: Pick<Usage, 'touch' | 'of'>
   readonly pins: Pick<PinnedSets, 'isPinned' | 'setsOf' | 'refsOf' | 'unlessPinned'>
 }

@@ -192,7 +192,9 @@ export class RepositoryUpdates {
     const repository = formatRepositoryAddress(address)
     this.#repacks.run(repository, async () => {
       try {
-        await space.use(address, () => this.#repackLimit.run(() => copies.tidy(address, this.#createTimeoutSignal())))
+        await space.use(address, () =>
+          this.#repackLimit.run(() => copies.runMaintenance(address, this.#createTimeoutSignal())),
+        )
       } catch (error) {
         if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
       }

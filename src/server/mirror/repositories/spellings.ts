@@ -51,7 +51,7 @@ export class Spellings {
     const copies = await space.list(`git::https://${address.host}/`)
     const wanted = comparablePath(address.path)
     const isSame = (path: string): boolean => comparablePath(path) === wanted
-    const local = [...copies.map((copy) => copy.address.path), ...(await tags.spellings(address))].filter(isSame)
+    const local = [...copies.map((copy) => copy.address.path), ...(await tags.listCaseVariants(address))].filter(isSame)
     // A variant that is mistaken for a new repository would get a second set of release tags.
     const shared = (await source.listShared?.(address.host, { isRequired: local.length === 0 && !isLookup })) ?? []
     return [...local, ...shared.filter(isSame)]

@@ -19,7 +19,7 @@ export class ObjectionReport {
 
   /** A caller requested `item` itself. */
   requested(item: string, violations: readonly Objection[]): void {
-    for (const violation of violations) this.#parts.observer.objected(violation)
+    for (const violation of violations) this.#parts.observer.policyViolated(violation)
     if (violations.length > 0) this.#requestedAt.set(item, this.#parts.now())
     this.listed(item, violations)
   }

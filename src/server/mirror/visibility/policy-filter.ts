@@ -37,7 +37,7 @@ import type { ObjectionReport } from './objection-report.ts'
 import type { Needs, VersionResearch } from './version-research.ts'
 
 export interface PolicyFilterParts {
-  readonly research: VersionResearch
+  readonly provenance: VersionResearch
   readonly report: ObjectionReport
   readonly sources: Sources
   readonly now: () => number
@@ -58,17 +58,17 @@ export class PolicyFilter implements Filter {
   }
 
   async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>> {
-    const { research, report, now } = this.#parts
-    const addressViolations = this.judgeAddress(item)
+    const { provenance, report, now } = this.#parts
+    const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, addressViolations)
     report.requested(nameOf(item), addressViolations)
     const { isCurrent, ...result } = await this.#maskNotFound(item, listing.get())
-    const versions = listing.versionsOf(result.value)
+    const versions = listing.getVersions(result.value)
     const unverified = new Set<Version>()
     const isFullyChecked =
       result.outcome !== 'stale' && (await this.#checkLikelyVersions(item, versions, call, unverified))
-    const isUnchanged = research.whileUnchanged()
-    const violationsByVersion = await this.judgeVersions(item, versions)
+    const isUnchanged = provenance.whileUnchanged()
+    const violationsByVersion = await this.evaluateVersions(item, versions)
     const address = formatItemAddress(item)
     for (const version of findProgram(address) ? await this.listUndated(item, [...unverified]) : [])
       violationsByVersion
@@ -88,7 +88,7 @@ export class PolicyFilter implements Filter {
       throw notFound(item, waitingNotice(denied, next.until), violation && new HiddenByPolicy(violation))
     }
     if (visible.length === 0) this.#enforce(item, [...violationsByVersion.values()].at(-1) ?? [])
-    const value = listing.keep(result.value, new Set(visible), notices)
+    const value = listing.filter(result.value, new Set(visible), notices)
     if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return { ...result, value }
     const endsAt = Math.min(...waiting.map(({ until }) => until))
     return { ...result, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
@@ -99,21 +99,21 @@ export class PolicyFilter implements Filter {
     call: Call | undefined,
     work: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
-    const { research, report, now } = this.#parts
-    const addressViolations = this.judgeAddress(item)
+    const { provenance, report, now } = this.#parts
+    const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, [...addressViolations, ...this.#evaluate(item, { version: item.version })])
     const required = getRequiredFacts(this.#enforced, item)
     if (required !== undefined && call !== undefined) {
-      const facts = await this.#maskNotFound(item, research.get(item, { ...required, current: true }, call))
+      const facts = await this.#maskNotFound(item, provenance.get(item, { ...required, current: true }, call))
       this.#enforce(item, this.#evaluate(item, facts))
     }
     const { isCurrent, ...result } = await this.#maskNotFound(item, work())
     // A request never waits or fails for a report-only policy. The next request finds the facts in the cache.
-    if (call !== undefined && this.#enforced.length < this.#policies.length) void this.learn(item, call)
-    const isUnchanged = research.whileUnchanged()
+    if (call !== undefined && this.#enforced.length < this.#policies.length) void this.fetchProvenance(item, call)
+    const isUnchanged = provenance.whileUnchanged()
     try {
       // The work may have fetched the release again, now with another signature.
-      const versionViolations = (await this.judgeVersions(item, [item.version])).get(item.version) ?? []
+      const versionViolations = (await this.evaluateVersions(item, [item.version])).get(item.version) ?? []
       const violations = [...addressViolations, ...versionViolations]
       this.#enforce(item, violations)
       report.requested(nameOf(item), violations)
@@ -127,16 +127,16 @@ export class PolicyFilter implements Filter {
   }
 
   allowsRepository(address: RepositoryAddress): boolean {
-    const violations = this.judgeRepository(address)
+    const violations = this.evaluateRepository(address)
     this.#parts.report.requested(formatRepositoryAddress(address), violations)
     return !violations.some(isEnforced)
   }
 
   allowsAddress(item: ItemAddress): boolean {
-    return !this.judgeAddress(item).some(isEnforced)
+    return !this.evaluateAddress(item).some(isEnforced)
   }
 
-  narrow(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
+  narrowConstraint(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
     const address = formatItemAddress(item)
     const rules = this.#enforced.flatMap(({ versions }) =>
       versions.filter((rule) => matchesAddress(rule.pattern, address)),
@@ -148,19 +148,19 @@ export class PolicyFilter implements Filter {
   }
 
   /** Fetches the dates and signers that `evaluateVersions` needs, until the deadline. Never rejects. */
-  async learn(item: ItemVersion, call: Call): Promise<void> {
+  async fetchProvenance(item: ItemVersion, call: Call): Promise<void> {
     const required = getRequiredFacts(this.#policies, item)
     if (required !== undefined)
-      await settledWithin(this.#parts.research.get(item, required, call), call.deadline.remainingMs())
+      await settledWithin(this.#parts.provenance.get(item, required, call), call.deadline.remainingMs())
   }
 
   /** The violations of a provider or module as a whole. Reports nothing. */
-  judgeAddress(item: ItemAddress): Objection[] {
+  evaluateAddress(item: ItemAddress): Objection[] {
     return this.#policies.flatMap((policy) => judgeAddress(policy, item))
   }
 
   /** The violations of a git repository. Reports nothing. */
-  judgeRepository(address: RepositoryAddress): Objection[] {
+  evaluateRepository(address: RepositoryAddress): Objection[] {
     return this.#policies.flatMap((policy) => judgeRepository(policy, address))
   }
 
@@ -168,18 +168,18 @@ export class PolicyFilter implements Filter {
    * The violations of each version, without those of the address. Uses only cached data, and reports nothing.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
+  async evaluateVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
     const known =
       getRequiredFacts(this.#policies, withoutVersion(item)) === undefined
         ? versions.map((version) => ({ version }))
-        : await this.#parts.research.find(item, versions)
+        : await this.#parts.provenance.find(item, versions)
     return new Map(known.map((facts) => [facts.version, this.#evaluate(item, facts)]))
   }
 
   /** The versions that pass a minimum age only because no date is known. @throws MirrorError `STORAGE_FAILED` */
   async listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
     const dated = versions.filter((version) => getRequiredFacts(this.#policies, { ...item, version })?.age)
-    const known = dated.length > 0 ? await this.#parts.research.find(item, dated) : []
+    const known = dated.length > 0 ? await this.#parts.provenance.find(item, dated) : []
     return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
   }
 
@@ -195,15 +195,15 @@ export class PolicyFilter implements Filter {
     call: Call,
     unverified: Set<Version>,
   ): Promise<boolean> {
-    const { research, sources } = this.#parts
+    const { provenance, sources } = this.#parts
     if (getRequiredFacts(this.#enforced, withoutVersion(item)) === undefined || sources.isSealed(item.address.hostname))
       return true
     const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isEnforced))
-    const waiting = findWaiting(await this.judgeVersions(item, candidates)).map(({ version }) => version)
+    const waiting = findWaiting(await this.evaluateVersions(item, candidates)).map(({ version }) => version)
     return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
       const required = getRequiredFacts(this.#enforced, { ...item, version })
       if (required === undefined) return 'passes'
-      const facts = await research.get({ ...item, version }, required, call).catch((error: unknown) => {
+      const facts = await provenance.get({ ...item, version }, required, call).catch((error: unknown) => {
         if (isRefusal(error)) unverified.add(version)
         throw error
       })

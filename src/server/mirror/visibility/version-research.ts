@@ -33,7 +33,7 @@ const BACK_OFF_MS = 10_000
 
 /** What the origin and the cache know about the versions of one address. Policies do not apply here. */
 export interface KnownVersions {
-  rememberedList(): Promise<RememberedList<OriginList>>
+  peekList(): Promise<RememberedList<OriginList>>
   /** See `VersionListCache.getVersion`. */
   getListed(version: Version, call: Call): Promise<{ readonly spelling: string }>
   /** True if the files of this version can no longer change, because a copy was cached. */
@@ -162,7 +162,7 @@ export class VersionResearch {
 
   async #findDates(item: ItemAddress): Promise<Dates> {
     const { history, kinds } = this.#parts
-    const { found } = await forAddress(kinds, item).rememberedList()
+    const { found } = await forAddress(kinds, item).peekList()
     const listed = found !== undefined && 'list' in found ? found.list.versions : []
     const listedDates =
       this.#listedDates.get(listed) ?? new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))

@@ -48,11 +48,11 @@ export class AddressDetails {
     const { kinds, sources } = this.#parts
     const item = parseFullAddress(address)
     const isSealed = sources.isSealed(item.address.hostname)
-    const found = isSealed ? undefined : (await forAddress(kinds, item).rememberedList()).found
+    const found = isSealed ? undefined : (await forAddress(kinds, item).peekList()).found
     const listed = new Map((found && 'list' in found ? found.list.versions : []).map((each) => [each.version, each]))
     const cached = Map.groupBy(items, versionOf)
     const versions = sortVersions(new Set([...cached.keys(), ...listed.keys()])).reverse()
-    const violations = await filter?.judgeVersions(item, versions)
+    const violations = await filter?.evaluateVersions(item, versions)
     return versions.flatMap((version) => {
       const ends = (violations?.get(version) ?? [])
         .filter(isEnforced)

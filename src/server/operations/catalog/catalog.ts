@@ -163,7 +163,7 @@ export class Catalog {
   }
 
   /** The totals of some items of an address. */
-  sumUp(address: string, items: readonly CatalogItem[]): CachedAddress {
+  buildEntry(address: string, items: readonly CatalogItem[]): CachedAddress {
     return sumUp(address, items, this.#parts.useOf)
   }
 
@@ -217,14 +217,14 @@ export class Catalog {
   ): Promise<CachedAddress | undefined> {
     if (!filter?.isEnforced) return group
     if (isRepositoryName(group.address))
-      return filter.judgeRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
+      return filter.evaluateRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
     const item = parseFullAddress(group.address)
     if (!filter.allowsAddress(item)) return undefined
     const known = isCurrent ? undefined : this.#hiddenVersions.find(filter, group)
-    const hidden = known ?? (await this.#hiddenVersions.judge(filter, group))
+    const hidden = known ?? (await this.#hiddenVersions.evaluate(filter, group))
     if (hidden.size === 0) return group
     const items = group.items.filter((each) => !hidden.has(versionOf(each)))
-    return items.length === 0 ? undefined : this.sumUp(group.address, items)
+    return items.length === 0 ? undefined : this.buildEntry(group.address, items)
   }
 
   async #suggest(viewer: Viewer, groups: readonly CachedAddress[], text: string): Promise<CachedAddress | undefined> {

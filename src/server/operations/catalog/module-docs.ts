@@ -36,7 +36,7 @@ export interface ModuleDocs extends ModuleInterface {
 }
 
 export interface ModuleDocsParts {
-  readonly cachedModules: Pick<CachedModules, 'read'>
+  readonly moduleStore: Pick<CachedModules, 'read'>
   readonly blobs: BlobStore
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
   readonly upstreamFor: (id: ModuleId) => ModuleUpstream | undefined
@@ -50,7 +50,7 @@ type Texts = Map<string, string | undefined>
  * The reader unpacks one archive at a time, and caches the results. With `publishedAt`, it reads an in-house version
  * without caching its archive, because a visitor must not freeze files that someone is still editing.
  */
-export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
+export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
   const docsCache = new LRUCache<string, ModuleDocs>({
     maxSize: 8_000_000,
     sizeCalculation: (docs) => JSON.stringify(docs).length,
@@ -86,8 +86,8 @@ export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFo
     const signal = AbortSignal.timeout(READ_LIMIT_MS)
     if (publishedAt !== undefined)
       return await getOrLoad(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
-    if ((await cachedModules.read(id)) === undefined) await obtain?.(id, signal)
-    const state = (await cachedModules.read(id))?.state
+    if ((await moduleStore.read(id)) === undefined) await obtain?.(id, signal)
+    const state = (await moduleStore.read(id))?.state
     return (
       state &&
       (await getOrLoad(`${state.digest} ${state.subfolder} ${state.cachedAt}`, () => readCached(state, signal)))

@@ -42,7 +42,7 @@ export class Verdicts {
    * Finds the hidden versions of a provider or module. Contacts only in-house origins.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async judge(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
+  async evaluate(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
     const item = parseFullAddress(group.address)
     const call = ownCall(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
@@ -50,11 +50,11 @@ export class Verdicts {
     const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
-      if (call.deadline.remainingMs() > 0) await filter.learn({ ...item, version }, call)
+      if (call.deadline.remainingMs() > 0) await filter.fetchProvenance({ ...item, version }, call)
     }
     // As in a client's version list, a version stays visible until its signer is known. A later run looks up more.
     let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
-    for (const [version, violations] of await filter.judgeVersions(item, [...new Set(group.items.map(versionOf))])) {
+    for (const [version, violations] of await filter.evaluateVersions(item, [...new Set(group.items.map(versionOf))])) {
       for (const { until = Infinity } of violations.filter(({ enforced }) => enforced)) {
         hidden.add(version)
         validUntil = Math.min(validUntil, until)

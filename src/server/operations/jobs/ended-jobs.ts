@@ -11,9 +11,9 @@ const RETENTION_MS = 30 * 24 * 3_600_000
 /** True if an ended job is past retention. `rank` counts ended jobs from 0, newest first. */
 export function isExpired(
   { finishedAt = '' }: Pick<Job, 'finishedAt'>,
-  { place, now }: { place: number; now: number },
+  { rank, now }: { rank: number; now: number },
 ): boolean {
-  return !(place < MAX_KEPT && now - Date.parse(finishedAt) < RETENTION_MS)
+  return !(rank < MAX_KEPT && now - Date.parse(finishedAt) < RETENTION_MS)
 }
 
 export interface EndedJobsParts {
@@ -66,8 +66,8 @@ export class EndedJobs {
   async prune(): Promise<void> {
     const { journals, now, log } = this.#parts
     const newestFirst = [...this.#jobs.values()].sort((a, b) => (a.id < b.id ? 1 : -1))
-    for (const [place, { id, finishedAt = '' }] of newestFirst.entries()) {
-      if (!isExpired({ finishedAt }, { place, now: now() })) continue
+    for (const [rank, { id, finishedAt = '' }] of newestFirst.entries()) {
+      if (!isExpired({ finishedAt }, { rank, now: now() })) continue
       try {
         await journals.delete(id)
         this.#jobs.delete(id)

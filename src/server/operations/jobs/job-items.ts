@@ -55,7 +55,7 @@ export class JobItems {
   }
 
   /** False if the item is unknown or has an outcome already. */
-  progressed(item: string, bytes: number, totalBytes?: number): boolean {
+  updateProgress(item: string, bytes: number, totalBytes?: number): boolean {
     const before = this.get(item)
     if (before === undefined || before.outcome !== null) return false
     const total = totalBytes ?? before.totalBytes
@@ -77,7 +77,7 @@ export class JobItems {
   }
 
   /** Turns a successful outcome into a failure; undefined if the item was not successful. */
-  lose(item: string, reason: string): JobItem | undefined {
+  markLost(item: string, reason: string): JobItem | undefined {
     const before = this.get(item)
     if (before === undefined || !isHere(before)) return undefined
     const lost: JobItem = { ...before, outcome: 'failed', reason }

@@ -102,7 +102,7 @@ export class JobJournals {
   }
 
   /** The job, with its items unless it is final; undefined if the journal cannot be read. */
-  async recall(id: string): Promise<Omit<StoredJob, 'request'> | undefined> {
+  async load(id: string): Promise<Omit<StoredJob, 'request'> | undefined> {
     try {
       await using journal = await this.open(id)
       return await readJob(journal, { until: (stored) => isFinal(stored.state) })

@@ -31,7 +31,7 @@ export interface JobContext {
   /** Sets the outcome of an item, and adds it if needed. Only the first outcome counts. */
   settle(item: string, result: JobResult): void
   /** Changes a successful item to `failed`, because it was deleted since. Other items stay as they are. */
-  lose(item: string, reason: string): void
+  markLost(item: string, reason: string): void
   /** Records the commits that the refs of a repository had. */
   recordRefs(item: string, refs: readonly PinnedRef[]): void
   /** Sets the coverage report of the job. It becomes durable when the job ends. */

@@ -12,7 +12,7 @@ const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 
 
 export interface JobQueueParts {
   readonly journals: JobJournals
-  readonly kindOf: (name: JobKindName) => JobKind<unknown> | undefined
+  readonly findHandler: (name: JobKindName) => JobKind<unknown> | undefined
   readonly clientWork: ClientWork
   /** Called once a job is in a final state. */
   readonly onEnd: (live: LiveJob) => void
@@ -23,7 +23,7 @@ export interface JobQueueParts {
 interface RunningJob {
   readonly live: LiveJob
   /** Why the job has to stop early. */
-  ending?: MirrorError<'JOB_CANCELLED' | 'SHUTTING_DOWN'>
+  stopReason?: MirrorError<'JOB_CANCELLED' | 'SHUTTING_DOWN'>
   /** Undefined until the journal has been read. */
   run?: JobRun
   done: Promise<void>
@@ -57,9 +57,9 @@ export class JobQueue {
     const running = this.#running.get(live.id)
     if (running === undefined) return await this.#cancelWaiting(live)
     const { run } = running
-    running.ending = new MirrorError('JOB_CANCELLED', `job ${live.id} was cancelled`, { job: live.id })
+    running.stopReason = new MirrorError('JOB_CANCELLED', `job ${live.id} was cancelled`, { job: live.id })
     run?.write({ cancelledAt: this.#time() })
-    run?.end(running.ending)
+    run?.end(running.stopReason)
     await running.done
   }
 
@@ -68,8 +68,8 @@ export class JobQueue {
     this.#waiting.delete(id)
     const running = this.#running.get(id)
     if (running === undefined) return
-    running.ending ??= new MirrorError('SHUTTING_DOWN', `job ${id} continues elsewhere`, {})
-    running.run?.end(running.ending)
+    running.stopReason ??= new MirrorError('SHUTTING_DOWN', `job ${id} continues elsewhere`, {})
+    running.run?.end(running.stopReason)
     await running.done
   }
 
@@ -77,8 +77,8 @@ export class JobQueue {
   async close(): Promise<void> {
     this.#closing = new MirrorError('SHUTTING_DOWN', 'this mirror is shutting down', {})
     for (const running of this.#running.values()) {
-      running.ending ??= this.#closing
-      running.run?.end(running.ending)
+      running.stopReason ??= this.#closing
+      running.run?.end(running.stopReason)
     }
     await Promise.all(Array.from(this.#running.values(), ({ done }) => done))
   }
@@ -122,12 +122,12 @@ export class JobQueue {
     const { request } = await readJob(journal, { until: () => true })
     const run = new JobRun(live, { journal, clientWork })
     running.run = run
-    if (running.ending !== undefined) run.end(running.ending)
+    if (running.stopReason !== undefined) run.end(running.stopReason)
     const startedAt = live.job.startedAt ?? this.#time()
     if (live.job.startedAt === undefined) run.write({ startedAt })
     live.change({ state: 'running', startedAt })
     const end = await this.#work(running, run, request)
-    await run.written()
+    await run.flush()
     if (end === undefined) return undefined
     const ended = { ...end, finishedAt: this.#time() }
     // Watchers learn of the end only when it is durable.
@@ -137,20 +137,20 @@ export class JobQueue {
   }
 
   async #work(running: RunningJob, run: JobRun, request: unknown): Promise<FinalState> {
-    const { kindOf, log } = this.#parts
+    const { findHandler, log } = this.#parts
     let failure: unknown
     try {
-      const kind = kindOf(running.live.kind)
+      const kind = findHandler(running.live.kind)
       if (kind === undefined) throw new Error(`unknown kind of job: ${running.live.kind}`)
       run.signal.throwIfAborted()
       await kind.run(kind.request.parse(request), run)
     } catch (error) {
       failure = error
     }
-    await run.written()
-    const { ending } = running
-    if (ending?.is('JOB_CANCELLED')) return { state: 'cancelled' }
-    if (ending !== undefined) return undefined
+    await run.flush()
+    const { stopReason } = running
+    if (stopReason?.is('JOB_CANCELLED')) return { state: 'cancelled' }
+    if (stopReason !== undefined) return undefined
     failure ??= run.signal.reason
     if (failure === undefined) return { state: 'done' }
     log.warn({ job: running.live.id, err: failure }, 'a job failed')

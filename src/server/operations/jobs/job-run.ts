@@ -45,7 +45,7 @@ export class JobRun implements JobContext {
   }
 
   progress(item: string, bytes: number, totalBytes?: number): void {
-    this.#live.progressed(item, bytes, totalBytes)
+    this.#live.updateProgress(item, bytes, totalBytes)
   }
 
   settle(item: string, result: JobResult): void {
@@ -55,8 +55,8 @@ export class JobRun implements JobContext {
     if (settled !== undefined) this.write({ item: settled })
   }
 
-  lose(item: string, reason: string): void {
-    const lost = this.#live.lose(item, reason)
+  markLost(item: string, reason: string): void {
+    const lost = this.#live.markLost(item, reason)
     if (lost !== undefined) this.write({ item: lost })
   }
 
@@ -78,7 +78,7 @@ export class JobRun implements JobContext {
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void> {
     return each(
       withPauses(items),
-      { atOnce: CONCURRENCY, signal: this.signal, before: () => this.#waitForSlot() },
+      { concurrency: CONCURRENCY, signal: this.signal, before: () => this.#waitForSlot() },
       work,
     )
   }
@@ -93,13 +93,13 @@ export class JobRun implements JobContext {
   }
 
   /** Waits for all writes, also failed ones. */
-  async written(): Promise<void> {
+  async flush(): Promise<void> {
     await Promise.all(this.#writing)
   }
 
   /** Waits until another item may start. */
   async #waitForSlot(): Promise<void> {
     while (this.#writing.size >= MAX_UNWRITTEN) await Promise.race(this.#writing)
-    await this.#clientWork.giveWay({ maxMs: MAX_YIELD_MS, signal: this.signal })
+    await this.#clientWork.waitUntilIdle({ maxMs: MAX_YIELD_MS, signal: this.signal })
   }
 }

@@ -47,8 +47,15 @@ export class Jobs {
     this.#observer = observer
     this.#journals = journals
     this.#ended = new EndedJobs({ journals, now, log })
-    const kindOf = (name: JobKindName) => this.#kinds.get(name)
-    this.#queue = new JobQueue({ journals, kindOf, clientWork, onEnd: (live) => this.#moveToEnded(live), now, log })
+    const findHandler = (name: JobKindName) => this.#kinds.get(name)
+    this.#queue = new JobQueue({
+      journals,
+      findHandler,
+      clientWork,
+      onEnd: (live) => this.#moveToEnded(live),
+      now,
+      log,
+    })
   }
 
   /** Adds a kind. Must be called before a job of that kind starts or resumes. */
@@ -92,7 +99,7 @@ export class Jobs {
   /** Resumes one job from its journal, unless it has ended. An unreadable job is logged and skipped. */
   async resume(id: string): Promise<void> {
     this.#lastIdAt = Math.max(this.#lastIdAt, timeOfId(id))
-    const stored = this.#live.has(id) ? undefined : await this.#journals.recall(id)
+    const stored = this.#live.has(id) ? undefined : await this.#journals.load(id)
     if (stored === undefined) return
     const { progress: _, outcomes: __, ...head } = stored.job
     if (isFinal(head.state)) {

@@ -15,7 +15,7 @@ export class LiveJob {
   constructor(head: JobHead, observer?: JobObserver) {
     this.#head = head
     this.#observer = observer
-    observer?.jobMoved({ kind: head.kind, to: head.state })
+    observer?.jobStateChanged({ kind: head.kind, to: head.state })
   }
 
   get id(): string {
@@ -39,7 +39,7 @@ export class LiveJob {
     if (isFinal(from)) return
     this.#head = { ...this.#head, ...change }
     const { state: to } = this.#head
-    if (to !== from) this.#observer?.jobMoved({ kind, from, to })
+    if (to !== from) this.#observer?.jobStateChanged({ kind, from, to })
     this.#notifyWatchers()
   }
 
@@ -50,8 +50,8 @@ export class LiveJob {
     if (added) this.#notifyWatchers()
   }
 
-  progressed(item: string, bytes: number, totalBytes?: number): void {
-    if (this.items.progressed(item, bytes, totalBytes)) this.#notifyWatchers(item)
+  updateProgress(item: string, bytes: number, totalBytes?: number): void {
+    if (this.items.updateProgress(item, bytes, totalBytes)) this.#notifyWatchers(item)
   }
 
   /**
@@ -67,8 +67,8 @@ export class LiveJob {
   }
 
   /** See `JobItemList.markLost`. */
-  lose(item: string, reason: string): JobItem | undefined {
-    const lost = this.items.lose(item, reason)
+  markLost(item: string, reason: string): JobItem | undefined {
+    const lost = this.items.markLost(item, reason)
     if (lost !== undefined) this.#notifyWatchers(item)
     return lost
   }

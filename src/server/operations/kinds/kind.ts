@@ -26,7 +26,7 @@ export interface AddressOperations extends KnownVersions {
   explainAddress?(): Promise<Fact[]>
   explainVersion(version: Version): Promise<Omit<ExplainedVersion, 'list'>>
   /** Allows rejected archives to be downloaded again. */
-  forgetRefusals?(version: Version | undefined): void
+  clearRejections?(version: Version | undefined): void
   /**
    * Compares a version with its origin.
    * @throws the same errors as `OriginRefresher.refresh`

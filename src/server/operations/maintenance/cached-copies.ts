@@ -32,7 +32,7 @@ export class CachedCopies {
   }
 
   /** The names of the cached items of an origin. */
-  namesAt(origin: Hostname): string[] {
+  listItemNames(origin: Hostname): string[] {
     const { inventory } = this.#parts
     return ITEM_KINDS.flatMap((kind) => inventory.page({ kind, origin, limit: Infinity }).items.map(({ name }) => name))
   }

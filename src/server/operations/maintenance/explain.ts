@@ -88,7 +88,7 @@ export class Explain {
     const isSealed = sources.isSealed(item.address.hostname)
     const list = isSealed
       ? SEALED
-      : explainList(await operations.rememberedList(), version, { now: now(), freshForMs: freshForMs() })
+      : explainList(await operations.peekList(), version, { now: now(), freshForMs: freshForMs() })
     const general = (await operations.explainAddress?.()) ?? []
     if (version === undefined) {
       const cached = await operations.cachedVersions()

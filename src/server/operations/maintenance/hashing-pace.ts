@@ -19,7 +19,7 @@ export class HashingPace {
   }
 
   /** Await this after hashing `bytes`. @throws the reason of the signal */
-  async after(bytes: number): Promise<void> {
+  async throttle(bytes: number): Promise<void> {
     this.#signal.throwIfAborted()
     const now = performance.now()
     this.#due = Math.max(this.#due, now - MAX_CREDIT_MS) + (bytes / this.#bytesPerSecond) * 1_000

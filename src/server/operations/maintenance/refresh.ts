@@ -46,12 +46,12 @@ export class Refresh {
     const address = formatItemAddress(item)
     const operations = forAddress(kinds, item)
     const fetchList = () => operations.fetchList(ownCall())
-    operations.forgetRefusals?.(version)
+    operations.clearRejections?.(version)
     if (version !== undefined) {
       await fetchList()
       return { address, version, ...(await operations.refresh(version, { accept })) }
     }
-    const known = new Set(listedVersions(await operations.rememberedList()) ?? (await operations.cachedVersions()))
+    const known = new Set(listedVersions(await operations.peekList()) ?? (await operations.cachedVersions()))
     const added = sortVersions(
       (await fetchList()).versions.map((each) => each.version).filter((each) => !known.has(each)),
     )

@@ -57,7 +57,7 @@ export interface VerifyParts {
   readonly blobs: Pick<BlobStore, 'list'>
   readonly checked: Pick<CheckedBlobStore, 'recheck'>
   readonly holds: BlobHolds
-  readonly restoration: Restoration
+  readonly restorer: Restoration
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
   /** Undefined without other replicas. */
@@ -79,7 +79,7 @@ interface Defect {
 
 interface Run {
   readonly repair: boolean
-  readonly pace: HashingPace
+  readonly rateLimiter: HashingPace
   readonly job: JobContext
   /** Intact files. Many versions share keys and checksums, which are hashed once in a run. */
   readonly intact: Set<Sha256>
@@ -112,8 +112,8 @@ export class Verify implements JobKind<VerifyRequest> {
   async run({ prefix, repair, rate }: VerifyRequest, job: JobContext): Promise<void> {
     const { inventory, observer, now } = this.#parts
     await inventory.whenReconciled(job.signal)
-    const pace = new HashingPace(rate ?? this.#parts.rate(), job.signal)
-    const run: Run = { repair, pace, job, intact: new Set(), dangling: 0 }
+    const rateLimiter = new HashingPace(rate ?? this.#parts.rate(), job.signal)
+    const run: Run = { repair, rateLimiter, job, intact: new Set(), dangling: 0 }
     const groups = await this.#groups(prefix)
     const sizes = this.#sizes()
     job.add([...groups].map(([item, versions]) => ({ item, totalBytes: sum(versions, ({ name }) => sizes.get(name)) })))
@@ -187,14 +187,14 @@ export class Verify implements JobKind<VerifyRequest> {
   ): Promise<Defect | undefined> {
     const { checked, observer, log } = this.#parts
     const { digest, use, isRequired } = file
-    const { pace, intact, job, repair } = run
+    const { rateLimiter, intact, job, repair } = run
     if (intact.has(digest)) return undefined
     const item = use.kind === 'item' ? use.item.name : group.name
     const what = use.kind === 'item' ? 'its archive' : 'a verification file (SHA256SUMS, signature or keys)'
     try {
       const found = await checked.recheck(digest, async (count) => {
         onBytes(count)
-        await pace.after(count)
+        await rateLimiter.throttle(count)
       })
       if (found.verdict === 'sound') {
         intact.add(digest)
@@ -211,7 +211,7 @@ export class Verify implements JobKind<VerifyRequest> {
       log.error({ item, digest, ...(damaged ? { actual: found.actual } : {}) }, `verification: ${text}`)
       if (!isRequired) return { item, isRepaired: true, text }
       if (!repair) return { item, isRepaired: false, text }
-      const result = await this.#parts.restoration.restore(file, job.signal)
+      const result = await this.#parts.restorer.restore(file, job.signal)
       if (result.restored) return { item, isRepaired: true, text: `${text}; it was fetched again` }
       const end = result.isGone
         ? 'it was removed, because its origin does not have it anymore'
@@ -224,19 +224,19 @@ export class Verify implements JobKind<VerifyRequest> {
     }
   }
 
-  async #verifyRepositories(prefix: string, { repair, pace, job }: Run): Promise<void> {
+  async #verifyRepositories(prefix: string, { repair, rateLimiter, job }: Run): Promise<void> {
     const { repositories, observer } = this.#parts
     if (repositories === undefined) return
     const pending = (await repositories.all(prefix)).filter(({ name }) => !job.settled.has(name))
     job.add(pending.map(({ name, bytes }) => ({ item: name, totalBytes: bytes })))
-    const options = { repair, observer, signal: job.signal, onBytes: (count: number) => pace.after(count) }
+    const options = { repair, observer, signal: job.signal, onBytes: (count: number) => rateLimiter.throttle(count) }
     await job.each(pending, async (copy) => job.settle(copy.name, await repositories.verify(copy, options)))
   }
 
   async #verifyRecords({ repair, job }: Run): Promise<void> {
     const { inventory, holds } = this.#parts
     const defects: Defect[] = []
-    const isCached = (digest: Sha256): boolean => inventory.needs(digest) || holds.isHeld(digest)
+    const isCached = (digest: Sha256): boolean => inventory.isReferenced(digest) || holds.isHeld(digest)
     let checks = 0
     for await (const defect of checkRecords(this.#parts, isCached)) {
       if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
@@ -253,7 +253,7 @@ export class Verify implements JobKind<VerifyRequest> {
     repair: boolean,
     signal: AbortSignal,
   ): Promise<Defect> {
-    const { records, restoration, log } = this.#parts
+    const { records, restorer, log } = this.#parts
     const item = `record ${key.join('/')}`
     if (problem === 'needless') {
       if (repair) await records.delete(key)
@@ -263,7 +263,7 @@ export class Verify implements JobKind<VerifyRequest> {
     log.error({ record: key.join('/') }, 'verification: a record cannot be read')
     if (!repair || use === undefined) return { item, isRepaired: false, text }
     try {
-      await restoration.fetch(use, signal)
+      await restorer.fetch(use, signal)
       return { item, isRepaired: true, text: `${text}; it was fetched again` }
     } catch (error) {
       signal.throwIfAborted()

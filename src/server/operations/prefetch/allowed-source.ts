@@ -55,7 +55,7 @@ export class AllowedSource implements PrefetchSource {
   ): Promise<ListedVersion[]> {
     const versions = listed.map(({ version }) => version)
     const violationsByView = await Promise.all(
-      this.#viewsOf(item).map(({ filter }) => filter?.judgeVersions(item, versions)),
+      this.#viewsOf(item).map(({ filter }) => filter?.evaluateVersions(item, versions)),
     )
     return listed.flatMap(({ version, platforms = [] }) => {
       const violatesAllViews = (counts: (violation: Objection) => boolean): boolean =>
@@ -68,7 +68,7 @@ export class AllowedSource implements PrefetchSource {
 
   #viewsOf(item: ItemAddress): PolicyView[] {
     const views = this.#parts.views().filter(({ allowsOrigin }) => allowsOrigin(item.address.hostname))
-    return views.filter(({ filter }) => !filter?.judgeAddress(item).some(forbids))
+    return views.filter(({ filter }) => !filter?.evaluateAddress(item).some(forbids))
   }
 }
 

@@ -30,7 +30,7 @@ export class PrefetchShare {
 
   /** Negative if the quota is exceeded. */
   get freeBytes(): number {
-    return this.#parts.maxBytes - this.#parts.prefetched.figures().unusedBytes
+    return this.#parts.maxBytes - this.#parts.prefetched.statistics().unusedBytes
   }
 
   /**

@@ -39,7 +39,7 @@ export interface PrefetchSource {
 export interface PrefetchParts {
   readonly usedWithinMs: number
   readonly everyMs: number
-  readonly share: PrefetchShare
+  readonly quota: PrefetchShare
   readonly source: PrefetchSource
   readonly prefetched: PrefetchedItems
   readonly inventory: Inventory
@@ -71,11 +71,11 @@ export class Prefetch {
   }
 
   async #checkAll(): Promise<void> {
-    const { inventory, usage, prefetched, share, usedWithinMs, now, log } = this.#parts
+    const { inventory, usage, prefetched, quota, usedWithinMs, now, log } = this.#parts
     if (!inventory.isComplete || !usage.isLoaded) return
     const since = now() - usedWithinMs
     prefetched.reconcile(since)
-    await share.trim()
+    await quota.trim()
     const hitsOf = ({ name }: CachedItem): number => usage.of(name).hits
     const used = inventory.all().filter((item) => hitsOf(item) > 0 && (usage.of(item.name).lastUsedAt ?? 0) >= since)
     // If the space does not suffice for all, the most used come first.
@@ -104,12 +104,12 @@ export class Prefetch {
 
   /** Registries do not state sizes. If the estimate was too low, a second attempt makes room for the real size. */
   async #fetch(id: ItemVersion, estimatedBytes: number, wanted: ReadonlyMap<string, unknown>): Promise<void> {
-    const { source, share, prefetched, log } = this.#parts
+    const { source, quota, prefetched, log } = this.#parts
     const name = formatItemName(id)
     for (let attempt = 0; attempt < 2; attempt++) {
-      if (!(await share.makeRoom(id, this.#sizes.get(name) ?? estimatedBytes, wanted))) break
+      if (!(await quota.makeRoom(id, this.#sizes.get(name) ?? estimatedBytes, wanted))) break
       using _running = await prefetched.begin(name)
-      const fetched = await source.fetch(id, share.freeBytes)
+      const fetched = await source.fetch(id, quota.freeBytes)
       if (fetched.outcome === 'miss') await this.#recordPrefetched(id, wanted)
       if (fetched.outcome !== 'too large') return
       this.#sizes.set(name, fetched.bytes)
@@ -118,19 +118,19 @@ export class Prefetch {
   }
 
   async #recordPrefetched(id: ItemVersion, wanted: ReadonlyMap<string, unknown>): Promise<void> {
-    const { inventory, share, prefetched, log } = this.#parts
+    const { inventory, quota, prefetched, log } = this.#parts
     const item = inventory.get(formatItemName(id))
     if (item === undefined) return
     await prefetched.add(item)
-    if (await share.makeRoom(id, 0, wanted)) log.info({ item: item.name, bytes: item.size }, 'prefetched')
-    else await share.trim()
+    if (await quota.makeRoom(id, 0, wanted)) log.info({ item: item.name, bytes: item.size }, 'prefetched')
+    else await quota.trim()
   }
 
   /** Yields to client fetches first. A failure ends only this step. */
   async #step(about: { item?: string }, work: () => Promise<void>): Promise<void> {
     const { clientWork, shutdown, log } = this.#parts
     try {
-      await clientWork.giveWay({ maxMs: MAX_YIELD_MS, signal: shutdown })
+      await clientWork.waitUntilIdle({ maxMs: MAX_YIELD_MS, signal: shutdown })
       await work()
     } catch (error) {
       if (shutdown.aborted) return

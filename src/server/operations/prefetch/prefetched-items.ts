@@ -107,7 +107,7 @@ export class PrefetchedItems {
     return [...this.#unused.keys()].flatMap((name) => this.#findCopy(name) ?? [])
   }
 
-  figures(): PrefetchFigures {
+  statistics(): PrefetchFigures {
     const unusedBytes = this.unused().reduce((sum, { size }) => sum + size, 0)
     return { fetched: this.#fetched, used: this.#used, unusedBytes }
   }

@@ -30,7 +30,7 @@ export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'r
 
 /** Binds the use cases to their parts. */
 export function createRepositoryOperations(parts: RepositoryParts & { readonly hosts: () => GitHosts }) {
-  const { spellings } = parts
+  const { caseResolver } = parts
   /** Lets a use case take any spelling of a repository. */
   const withResolvedAddress =
     <Rest extends unknown[], Result>(
@@ -38,7 +38,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
       options?: { isLookup: boolean },
     ) =>
     async (address: RepositoryAddress, ...rest: Rest): Promise<Result> =>
-      await run(parts, await spellings.resolve(address, options), ...rest)
+      await run(parts, await caseResolver.resolve(address, options), ...rest)
   return {
     isAllowed: parts.isAllowed,
     hosts: parts.hosts,

@@ -10,11 +10,11 @@ import { repositoryNotFound } from './repository-stock.ts'
  *   `accept` is not set, or the same errors as `RepositoryUpdater.fetch`
  */
 export async function refreshRepository(
-  { copies, tags, source, updates, spellings, sources }: RepositoryParts,
+  { copies, tags, source, updates, caseResolver, sources }: RepositoryParts,
   { address: text, version: tag }: Omit<RefreshRequest, 'accept'>,
   { accept }: { accept: boolean },
 ): Promise<RefreshResult> {
-  const address = await spellings.resolve(parseRepositoryName(text))
+  const address = await caseResolver.resolve(parseRepositoryName(text))
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
   const isKnown = before.size > 0 || (await copies.has(address)) || (await source.isShared?.(address))

@@ -26,7 +26,7 @@ export async function listRepositories(
 ): Promise<ListPage<CachedRepository>> {
   const address =
     query.address &&
-    formatRepositoryAddress(await parts.spellings.resolve(parseRepositoryName(query.address), { isLookup: true }))
+    formatRepositoryAddress(await parts.caseResolver.resolve(parseRepositoryName(query.address), { isLookup: true }))
   const page = pageOfRepositories(await parts.space.list(), { ...query, address })
   const items: CachedRepository[] = []
   for (const copy of page.items) items.push(await toRow(parts, copy))

@@ -59,6 +59,6 @@ export class AvailableVersions {
     if (filter === undefined) return false
     const item = parseFullAddress(address)
     const exact = unlessInvalid(() => parseWantedVersion(version, item.kind))
-    return exact !== undefined && filter.narrow(item, exact.constraint) === undefined
+    return exact !== undefined && filter.narrowConstraint(item, exact.constraint) === undefined
   }
 }

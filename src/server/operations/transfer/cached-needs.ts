@@ -132,8 +132,8 @@ export class CachedNeeds {
       log,
       coverage: new Coverage({ trees: [], notCovered: [] }),
       refs: new WarmedRefs(),
-      each: (items, visit) => each(items, { atOnce: 1, signal }, visit),
-      refuse: (item, failure) => void (failure.code === 'NOT_CACHED' || failures.set(item, failure)),
+      each: (items, visit) => each(items, { concurrency: 1, signal }, visit),
+      recordFailure: (item, failure) => void (failure.code === 'NOT_CACHED' || failures.set(item, failure)),
       repository: async () => true,
       module: (id) => this.#findRecord(id, state),
       packages: async () => undefined,
@@ -159,7 +159,7 @@ export class CachedNeeds {
     }
     return {
       calls: { open: (record) => this.#open(record) },
-      choice: {
+      versionResolver: {
         module: async ({ address: parsed, wanted, subfolder }) => {
           const address = formatModuleAddress(parsed)
           const matching = this.#available.versionsOf(address, wanted.constraint)

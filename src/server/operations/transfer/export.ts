@@ -62,7 +62,7 @@ export interface ExportParts extends ExportReviewParts {
   readonly inventory: Inventory
   readonly pins: Pick<PinnedSets, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
   readonly blobs: BlobStore
-  readonly restoration: Pick<Restoration, 'fetch'>
+  readonly restorer: Pick<Restoration, 'fetch'>
   /** From when the age of an item counts, if that is known. */
   readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
   /** Packs the entries into one file. */
@@ -145,7 +145,7 @@ export class Export {
     warnings: string[],
     signal: AbortSignal,
   ): Promise<SelectedItem[]> {
-    const { inventory, blobs, sources, restoration } = this.#parts
+    const { inventory, blobs, sources, restorer } = this.#parts
     const items: SelectedItem[] = []
     for (const item of selected) {
       const { id, name, size } = item
@@ -154,7 +154,7 @@ export class Export {
         // The bucket keeps items whose origin was removed from the configuration. This throws for those.
         if (!inventory.has(name)) sources.providers(id.address.hostname)
         const isLost = 'digest' in item && inventory.has(name) && (await blobs.stat(item.digest))?.size !== size
-        if (isLost || !('digest' in item)) await restoration.fetch(id, signal)
+        if (isLost || !('digest' in item)) await restorer.fetch(id, signal)
         items.push(item)
       } catch (error) {
         // A broken file that someone copied into an in-house directory must not prevent the export of all others.
@@ -265,12 +265,12 @@ export class Export {
 
   /** Refetches an evicted or lost archive, with its checksums and signatures. */
   async #restore(id: ItemVersion, signal: AbortSignal) {
-    const { restoration } = this.#parts
-    await restoration.fetch(id, signal)
+    const { restorer } = this.#parts
+    await restorer.fetch(id, signal)
     const found = await this.#open(id, { isFirst: true })
     if (found !== undefined || id.platform === undefined) return found
     // Only now, because this needs the origin even if the bucket has everything.
-    await restoration.fetch({ ...id, platform: undefined }, signal)
+    await restorer.fetch({ ...id, platform: undefined }, signal)
     return await this.#open(id, { isFirst: true })
   }
 

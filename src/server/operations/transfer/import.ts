@@ -15,7 +15,7 @@ export interface ImportParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
   /** Records the time from which a version's age counts. */
-  readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
+  readonly recordReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
   /** Called before a version is cached. @throws MirrorError why it must not be cached here */
   readonly beforeVersion?: (item: ItemVersion) => Promise<void>
@@ -50,7 +50,7 @@ export class Import {
    * @throws MirrorError `REQUEST_INVALID` if `archive` is damaged, truncated or not an export, any error from
    *   `archive`, or the reason of `signal`
    */
-  async take(view: View, archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ImportedItem[]> {
+  async importArchive(view: View, archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ImportedItem[]> {
     const imported: ImportedItem[] = []
     const { kinds, repositories, unpack } = this.#parts
     const readers = [
@@ -71,7 +71,7 @@ export class Import {
         }
         const result = await item.take(item.archive)
         if (item.version !== undefined && item.releasedAt !== undefined) {
-          await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)
+          await this.#parts.recordReleaseDate?.(item.address, item.version, item.releasedAt)
         }
         const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
         imported.push({ item: name, ...warning, ...(typeof result === 'string' ? { outcome: result } : result) })

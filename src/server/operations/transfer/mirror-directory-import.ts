@@ -48,7 +48,7 @@ export class MirrorDirectoryImport {
    * Imports the archives one by one. A lock file applies to the archives after it. All other files are ignored.
    * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file, any error from `files`, or the reason of `signal`
    */
-  async take(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
+  async importFiles(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
     const imported: ImportedItem[] = []
     const locked: LockedProvider[] = []
     for await (const file of files) {
@@ -112,7 +112,7 @@ export class MirrorDirectoryImport {
       return
     }
     await this.#compareWithLocks(id, digest, { locked, cause: published })
-    await releases.acceptLocked(id, { digest, filename: mirrorFileName(id) })
+    await releases.acceptFromLockFile(id, { digest, filename: mirrorFileName(id) })
   }
 
   async #compareWithLocks(

@@ -40,7 +40,7 @@ const ASK_FOR_IMPORT = "Ask the mirror's operator to import it."
 
 interface Denial {
   readonly item: ItemVersion
-  readonly objections: readonly Objection[]
+  readonly violations: readonly Objection[]
   /** The version may not exist. It stands for a constraint that the policy denies as a whole. */
   readonly isSample: boolean
 }
@@ -159,7 +159,7 @@ async function suggestAlternativeAddress(
   const { hostname } = item.address
   const registries = Object.values(DEFAULT_REGISTRIES)
   const hosts = registries.includes(hostname) ? registries.filter((host) => host !== hostname) : []
-  const spellings = item.kind === 'module' ? await parts.modules.spellings(item.address) : []
+  const spellings = item.kind === 'module' ? await parts.modules.listCaseVariants(item.address) : []
   const alternatives = [
     ...spellings.map((address): ItemAddress => ({ kind: 'module', address })),
     ...hosts.map((host) => parseFullAddress(formatItemAddress(item).replace(hostname, host))),
@@ -195,28 +195,28 @@ async function findDenial(
   const { filter } = view
   if (!filter?.isEnforced) return undefined
   const { value: all } = await listVersions({ ...view, filter: undefined }, item, call, parts)
-  const allowed = filter.narrow(item, constraint)
+  const allowed = filter.narrowConstraint(item, constraint)
   // A sealed mirror does not know which other versions exist. If the policy would allow one, it is only missing.
   const mayBeMissing = allowed !== undefined && parts.sources.isSealed(item.address.hostname)
   const matching = all.filter((version) => satisfies(version, mayBeMissing ? allowed : constraint))
   const sample = matching.length === 0 && allowed === undefined ? lowestMatching(constraint) : undefined
-  const denials = [...(await filter.judgeVersions(item, sample ? [sample] : matching))]
+  const denials = [...(await filter.evaluateVersions(item, sample ? [sample] : matching))]
     .map(([version, objections]) => ({
       item: { ...item, version },
-      objections: objections.filter(isEnforced),
+      violations: objections.filter(isEnforced),
       isSample: version === sample,
     }))
-    .filter(({ objections }) => objections.length > 0)
-  return denials.find(({ objections }) => objections.every(({ until }) => until !== undefined)) ?? denials.at(-1)
+    .filter(({ violations }) => violations.length > 0)
+  return denials.find(({ violations }) => violations.every(({ until }) => until !== undefined)) ?? denials.at(-1)
 }
 
-function denied({ item, objections }: Denial, name: string, nearest: string): MirrorError {
-  const permanent = objections.find(({ until }) => until === undefined)
+function denied({ item, violations }: Denial, name: string, nearest: string): MirrorError {
+  const permanent = violations.find(({ until }) => until === undefined)
   const cause = permanent && (CAUSES[permanent.rule] ?? 'is banned by the policy of this mirror')
   const message = cause
     ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
-    : `${waitingNotice(item, Math.max(...objections.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`
-  const [violation] = permanent ? [permanent] : objections
+    : `${waitingNotice(item, Math.max(...violations.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`
+  const [violation] = permanent ? [permanent] : violations
   return notFound(item, message, violation && new HiddenByPolicy(violation))
 }
 

@@ -198,7 +198,7 @@ function findAllowedVersion(view: View | undefined, address: string, version: st
     const item = parseFullAddress(address)
     const { constraint } = parseWantedVersion(version, item.kind)
     if (lowestMatching(constraint) === undefined) return undefined
-    const allowed = view?.filter ? view.filter.narrow(item, constraint) : constraint
+    const allowed = view?.filter ? view.filter.narrowConstraint(item, constraint) : constraint
     return allowed && (formatVersionConstraint(allowed) || LATEST.text)
   })
 }

@@ -55,7 +55,7 @@ export class Coverage {
   }
 
   /** Records where an item is required, in case it fails. Returns the item. */
-  need(item: string, origin: Origin): string {
+  addRequirement(item: string, origin: Origin): string {
     this.#origins.set(item, strongerOrigin(this.#origins.get(item), origin))
     return item
   }
@@ -64,7 +64,7 @@ export class Coverage {
    * Attributes an item's failure to the location `origin`, and returns the failure. An optional location cannot fail an
    * item that a required location needs, so in that case the failure is only reported.
    */
-  blame(item: string, origin: Origin, failure: Refusal): Refusal | undefined {
+  attributeFailure(item: string, origin: Origin, failure: Refusal): Refusal | undefined {
     if (origin.isExtra || (origin.optional && this.#origins.get(item)?.optional === false))
       return void this.#addFailure(item, origin, failure)
     this.#origins.set(item, origin)

@@ -35,7 +35,7 @@ export interface FetchingParts {
   readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
   readonly view: View
   /** Says why clients will not see an item, although it is cached. */
-  readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
+  readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   readonly log: Log
 }
 
@@ -75,7 +75,7 @@ export class Fetching implements WarmWork {
     return this.#job.each(items, work)
   }
 
-  refuse(item: string, failure: Refusal): void {
+  recordFailure(item: string, failure: Refusal): void {
     // Only the first outcome of an item counts.
     if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, failure)
     this.#job.settle(item, failure)
@@ -123,7 +123,7 @@ export class Fetching implements WarmWork {
   }
 
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
-  async checkAll(): Promise<void> {
+  async failEvictedItems(): Promise<void> {
     const { inventory, repositories } = this.#parts
     const copies = new Set((await repositories?.all())?.map(({ name }) => pinKey(name)))
     const listMissing = (): string[] =>
@@ -132,13 +132,13 @@ export class Fetching implements WarmWork {
     // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
     if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
     for (const name of listMissing()) {
-      this.#job.lose(name, EVICTED)
+      this.#job.markLost(name, EVICTED)
       this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
     }
   }
 
   async #settle(name: string, result: JobResult): Promise<void> {
-    const reason = await this.#parts.findHiding?.(name, { asksOrigin: true })
+    const reason = await this.#parts.findHiddenReason?.(name, { queriesOrigin: true })
     if (!this.#failures.has(name)) this.#cached.add(name)
     this.#job.settle(name, reason === undefined ? result : { ...result, reason })
   }
@@ -162,7 +162,7 @@ export class Fetching implements WarmWork {
           const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
           const conflict = explainRejection(wanted, mismatch, { published, work: this })
           if (conflict === undefined) await this.#settle(name, result)
-          else this.refuse(name, conflict)
+          else this.recordFailure(name, conflict)
         }),
       )
     })

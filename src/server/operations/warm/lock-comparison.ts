@@ -61,7 +61,7 @@ export function explainRejection(
   const conflict = used.find(({ optional }) => !optional) ?? used[0] ?? contradicting[0]
   if (conflict === undefined) return undefined
   const reason = describeRejection({ locks: [conflict], hashes })
-  return work.coverage.blame(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })
+  return work.coverage.attributeFailure(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })
 }
 
 /** Shows the hashes of both sides. */

@@ -35,7 +35,7 @@ const LFS_REMEDY =
   'For clients that cannot reach the host, commit those files without LFS, or if the module does not need them, set GIT_LFS_SKIP_SMUDGE=1 there and pass it to warm DIR with --env.'
 
 export interface ModuleWalkParts {
-  readonly choice: Pick<VersionChoice, 'module'>
+  readonly versionResolver: Pick<VersionChoice, 'module'>
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
   readonly repositories?:
@@ -113,7 +113,7 @@ export class ModuleWalk {
       if (optional || (kind === 'unknown' && kindOfFile(posix.basename(file)) !== 'module')) continue
       const item = directory.startsWith('..') ? directory : `./${directory}`
       const code = kind === 'missing' || kind === 'unknown' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
-      this.#work.refuse(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
+      this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
       this.#work.coverage.addProblem(problem, item)
     }
   }
@@ -134,16 +134,16 @@ export class ModuleWalk {
 
   async #visitModule(step: Step, module: WantedModule): Promise<Step[]> {
     const { address, subfolder } = module
-    const { choice, calls } = this.#parts
+    const { versionResolver, calls } = this.#parts
     const work = this.#work
-    const request = work.coverage.need(nameOf(module), step.origin)
-    const choose = () => orRefuse(work, request, () => choice.module(module, work))
+    const request = work.coverage.addRequirement(nameOf(module), step.origin)
+    const choose = () => orRefuse(work, request, () => versionResolver.module(module, work))
     const version = await once(this.#chosen, request, choose)
     if (version === undefined) return []
-    const name = work.coverage.need(formatModuleName({ address, version }), step.origin)
+    const name = work.coverage.addRequirement(formatModuleName({ address, version }), step.origin)
     const record = await once(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined || !this.#follows) return []
-    const location = work.coverage.need(`${name} //${subfolder ?? ''}`, step.origin)
+    const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)
     const next = await orRefuse(work, location, async () => {
       const files = await once(this.#modules, name, () => calls.open(record))
       if (!files) return this.#fail(location, step.origin, unreadable)
@@ -167,9 +167,9 @@ export class ModuleWalk {
       const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
       return this.#fail(source, step.origin, notMirrored(`a git repository, ${why}`))
     }
-    const name = work.coverage.need(formatRepositoryAddress(address), step.origin)
+    const name = work.coverage.addRequirement(formatRepositoryAddress(address), step.origin)
     if (!(await once(this.#cloned, name, () => work.repository(address)))) return []
-    const location = work.coverage.need(nameOf(repository), step.origin)
+    const location = work.coverage.addRequirement(nameOf(repository), step.origin)
     const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
     const next = await orRefuse(work, location, async () => {
       const { tree, submodules } = await this.#openCommit(repositories, repository, step.origin)
@@ -266,7 +266,7 @@ export class ModuleWalk {
   }
 
   #fail(item: string, origin: Origin, failure: Refusal): Step[] {
-    this.#work.refuse(this.#work.coverage.need(item, origin), failure)
+    this.#work.recordFailure(this.#work.coverage.addRequirement(item, origin), failure)
     return []
   }
 }

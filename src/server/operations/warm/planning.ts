@@ -63,7 +63,7 @@ export class Planning implements WarmWork {
     this.#endsAt = performance.now() + parts.limitMs
   }
 
-  get timeUp(): Refusal | undefined {
+  get timeoutFailure(): Refusal | undefined {
     if (performance.now() < this.#endsAt) return undefined
     const reason = 'not looked up: the dry run reached its time limit; name fewer items, or start the job'
     return { outcome: 'failed', reason }
@@ -82,10 +82,10 @@ export class Planning implements WarmWork {
   }
 
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
-    return each(withPauses(items), { atOnce: CONCURRENCY, signal: this.signal }, work)
+    return each(withPauses(items), { concurrency: CONCURRENCY, signal: this.signal }, work)
   }
 
-  refuse(item: string, failure: Refusal): void {
+  recordFailure(item: string, failure: Refusal): void {
     const { outcome, reason } = failure
     if (!this.#items.has(item)) this.#failures.set(item, failure)
     this.#put({ item, outcome, ...(reason === undefined ? {} : { reason }) })
@@ -124,7 +124,7 @@ export class Planning implements WarmWork {
     if (mismatch !== undefined) {
       const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
       const conflict = explainRejection(wanted, mismatch, { published, work: this })
-      if (conflict !== undefined) return this.refuse(name, conflict)
+      if (conflict !== undefined) return this.recordFailure(name, conflict)
     }
     this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })
   }

@@ -15,7 +15,7 @@ import { wantedByAll } from './wanted-version.ts'
 import { orRefuse, type WarmWork } from './warm-work.ts'
 
 export interface WarmWalkParts extends ModuleWalkParts {
-  readonly choice: VersionChoice
+  readonly versionResolver: VersionChoice
   readonly providers: Pick<Providers, 'listPackages' | 'getDownload'>
   readonly view: View
 }
@@ -47,7 +47,7 @@ class WarmWalk {
   async run(): Promise<void> {
     const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#request
     for (const { item, file, reason } of this.#request.notCovered)
-      if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
+      if (item !== undefined) this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}: ${reason}` })
     const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(trees)
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
@@ -95,18 +95,18 @@ class WarmWalk {
 
   async #choose({ wanted, separable, ...provider }: Choice): Promise<void> {
     const { address, origin } = provider
-    const { choice } = this.#parts
+    const { versionResolver } = this.#parts
     const { signal, coverage } = this.#work
     const all = wantedByAll(wanted)
     const separately = separable && wanted.length > 1
     if (separately) {
-      const version = await choice.provider(address, all, this.#work).catch(() => undefined)
+      const version = await versionResolver.provider(address, all, this.#work).catch(() => undefined)
       signal.throwIfAborted()
       if (version !== undefined) return await this.#addPackages({ ...provider, version })
     }
     for (const each of separately ? wanted : [all]) {
-      const name = coverage.need(`${formatProviderAddress(address)} ${each.text}`, origin)
-      const version = await orRefuse(this.#work, name, () => choice.provider(address, each, this.#work))
+      const name = coverage.addRequirement(`${formatProviderAddress(address)} ${each.text}`, origin)
+      const version = await orRefuse(this.#work, name, () => versionResolver.provider(address, each, this.#work))
       if (version !== undefined) await this.#addPackages({ ...provider, version })
     }
   }
@@ -121,13 +121,13 @@ class WarmWalk {
     lock?: Lock,
   ): Promise<void> {
     const { coverage } = this.#work
-    const name = coverage.need(formatReleaseName({ address, version }), origin)
+    const name = coverage.addRequirement(formatReleaseName({ address, version }), origin)
     const chosen =
       platforms === 'all'
         ? await orRefuse(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
         : platforms
     for (const platform of chosen ?? []) {
-      const item = coverage.need(`${name} ${formatPlatform(platform)}`, origin)
+      const item = coverage.addRequirement(`${name} ${formatPlatform(platform)}`, origin)
       const wanted = this.#packages.get(item) ?? { id: { address, version, platform }, locks: [] }
       if (lock !== undefined) wanted.locks.push(lock)
       this.#packages.set(item, wanted)

@@ -29,14 +29,14 @@ export interface WarmWork {
   readonly coverage: Coverage
   readonly refs: WarmedRefs
   /** Why no further item is looked up; undefined as long as there is time. */
-  readonly timeUp?: Refusal | undefined
+  readonly timeoutFailure?: Refusal | undefined
   /**
    * Runs `work` for each item, a few at a time.
    * @throws any error from `work`, or the signal's reason
    */
   each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void>
   /** Records why an item cannot be cached. */
-  refuse(item: string, failure: Refusal): void
+  recordFailure(item: string, failure: Refusal): void
   /** Handles a git repository that this mirror serves. Returns true if it is cached afterwards. */
   repository(address: RepositoryAddress): Promise<boolean>
   /** Handles a module version. Returns its record if it is cached afterwards, so that its calls can be read. */
@@ -51,8 +51,8 @@ export interface WarmWork {
  * @throws the reason of `work.signal`
  */
 export async function orRefuse<T>(work: WarmWork, item: string, action: () => Promise<T>): Promise<T | undefined> {
-  if (work.timeUp !== undefined) {
-    work.refuse(item, work.timeUp)
+  if (work.timeoutFailure !== undefined) {
+    work.recordFailure(item, work.timeoutFailure)
     return undefined
   }
   try {
@@ -60,7 +60,7 @@ export async function orRefuse<T>(work: WarmWork, item: string, action: () => Pr
   } catch (error) {
     work.signal.throwIfAborted()
     if (!isMirrorError(error)) work.log.error({ item, err: error }, 'could not warm an item')
-    work.refuse(item, refusalOf(error))
+    work.recordFailure(item, refusalOf(error))
     return undefined
   }
 }

@@ -45,7 +45,7 @@ export interface WarmParts {
   /** What clients see under the current global policy. */
   readonly clientView?: () => View | undefined
   /** Says why clients will not see an item, although it is cached. */
-  readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
+  readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   /** As in `ServerOptions`. */
   readonly impliesPrograms?: boolean | undefined
   readonly pinSets?: Pick<Pins, 'putResult'>
@@ -101,7 +101,9 @@ export class Warm {
     const { plan } = planner
     for await (const planned of withPauses(plan.items)) {
       const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'
-      const reason = isAvailable ? await this.#parts.findHiding?.(planned.item, { asksOrigin: false }) : undefined
+      const reason = isAvailable
+        ? await this.#parts.findHiddenReason?.(planned.item, { queriesOrigin: false })
+        : undefined
       items.push(reason === undefined ? planned : { ...planned, reason })
     }
     return { ...plan, items }
@@ -119,7 +121,7 @@ export class Warm {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new Fetching(job, this.#parts, new Coverage(parsed))
     await this.#walk(parsed, fetcher)
-    await fetcher.checkAll()
+    await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
     job.report(fetcher.coverage.report(fetcher.failures))
     if (request.pin === undefined) return
@@ -127,7 +129,7 @@ export class Warm {
     job.signal.throwIfAborted()
     await this.#parts.pinSets?.putResult(request.pin, job.snapshot())
     // A purge may have removed an item just before it was pinned.
-    await fetcher.checkAll()
+    await fetcher.failEvictedItems()
     job.report(fetcher.coverage.report(fetcher.failures))
   }
 
@@ -138,6 +140,6 @@ export class Warm {
   }
 
   #walk(parsed: WantedItems, work: WarmWork): Promise<void> {
-    return walkWanted(parsed, work, { ...this.#parts, choice: new VersionChoice(this.#parts) })
+    return walkWanted(parsed, work, { ...this.#parts, versionResolver: new VersionChoice(this.#parts) })
   }
 }

@@ -51,14 +51,14 @@ export class AnnouncedDeletions {
     const { bucket, waits, shutdown: signal, log } = this.#parts
     if (names.length === 0) return []
     const id = randomUUID()
-    await waits.patiently(() => this.#write(id, names))
+    await waits.retryUntilOutageTimeout(() => this.#write(id, names))
     const inFlight = new Set<string>()
     try {
       const chosen = await decide()
-      await each(chosen, { atOnce: CONCURRENCY, signal }, async (name) => {
+      await each(chosen, { concurrency: CONCURRENCY, signal }, async (name) => {
         inFlight.add(name)
         let requests = 0
-        const { isRepeated } = await waits.patiently(() => {
+        const { isRepeated } = await waits.retryUntilOutageTimeout(() => {
           requests++
           return bucket.delete(name)
         })

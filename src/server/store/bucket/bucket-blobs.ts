@@ -139,7 +139,7 @@ export class BucketBlobs {
    * Like `upload`, for a blob that a record in the bucket already references. Afterward, no cleanup removes the blob
    * while that record exists.
    */
-  async secure(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
+  async ensureStored(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
     for (let uploads = 0; uploads <= MAX_UPLOADS; uploads++) {
       const result = await this.upload(digest, { ...options, renew: options.renew === true && uploads === 0 })
       if (result !== 'uploaded') return result === 'present' && uploads > 0 ? 'uploaded' : result
@@ -155,7 +155,7 @@ export class BucketBlobs {
   }
 
   /** True if `ensureStored` would have nothing to do. */
-  async isSecure(digest: string): Promise<boolean> {
+  async isSafelyStored(digest: string): Promise<boolean> {
     const { bucket, deletions } = this.#parts
     for (const name of requiredObjectNames(digest, await deletions.read())) if (!(await bucket.stat(name))) return false
     return true
@@ -184,14 +184,14 @@ export class BucketBlobs {
       for (const spare of [...needed].filter(isSpare)) {
         const main = blobName(spare.digest)
         const isRedundant = async () => !(await deletions.read()).has(main) && (await bucket.stat(main)) !== undefined
-        if (await waits.patiently(isRedundant)) chosen.push(spare)
+        if (await waits.retryUntilOutageTimeout(isRedundant)) chosen.push(spare)
       }
       return chosen.map(({ name }) => name)
     }
     const names = objects.map(({ name }) => name)
     const deleted = new Set(await deletions.delete(names, decide))
     const digests = new Set(objects.flatMap(({ name, digest }) => (deleted.has(name) ? digest : [])))
-    if (digests.size > 0) await waits.patiently(() => this.#restore(digests))
+    if (digests.size > 0) await waits.retryUntilOutageTimeout(() => this.#restore(digests))
     return deleted
   }
 

@@ -18,7 +18,7 @@ const MIN_TRY_MS = 200
 const MAX_RETRY_DELAY_MS = 2_000
 
 export interface BucketWaitsParts {
-  readonly bucket: Pick<Bucket, 'name' | 'silentForMs'>
+  readonly bucket: Pick<Bucket, 'name' | 'unresponsiveForMs'>
   readonly outageTimeoutMs: number
   readonly shutdown: AbortSignal
   readonly log: Log
@@ -40,10 +40,10 @@ export class BucketWaits {
    * if the bucket failed, was slow, or was skipped.
    * @throws other errors of `work`, such as `BUCKET_RECORD_INVALID`
    */
-  async briefly<T>(work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
+  async tryOnce<T>(work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
     if (performance.now() < this.#pausedUntil) return undefined
     try {
-      return { value: await this.within(TRY_ONCE_TIMEOUT_MS, work) }
+      return { value: await this.withTimeout(TRY_ONCE_TIMEOUT_MS, work) }
     } catch (error) {
       if (!isBucketFailure(error)) throw error
       this.#pausedUntil = performance.now() + PAUSE_MS
@@ -56,12 +56,12 @@ export class BucketWaits {
    * shorter. While the bucket is down, it makes one short attempt.
    * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
-  async firmly<T>(work: () => Promise<T>, maxMs = RETRY_WINDOW_MS): Promise<T> {
+  async retryWithin<T>(work: () => Promise<T>, maxMs = RETRY_WINDOW_MS): Promise<T> {
     const finished = new AbortController()
     try {
       const value = await (performance.now() < this.#downUntil
-        ? this.within(0, work)
-        : this.within(Math.min(maxMs, RETRY_WINDOW_MS), () => this.patiently(work, finished.signal)))
+        ? this.withTimeout(0, work)
+        : this.withTimeout(Math.min(maxMs, RETRY_WINDOW_MS), () => this.retryUntilOutageTimeout(work, finished.signal)))
       this.#downUntil = 0
       return value
     } catch (error) {
@@ -77,8 +77,8 @@ export class BucketWaits {
    * already unresponsive.
    * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
-  within<T>(ms: number, work: () => Promise<T>): Promise<T> {
-    const limitMs = Math.ceil(Math.max(ms, TRY_ONCE_TIMEOUT_MS - this.#parts.bucket.silentForMs(), MIN_TRY_MS))
+  withTimeout<T>(ms: number, work: () => Promise<T>): Promise<T> {
+    const limitMs = Math.ceil(Math.max(ms, TRY_ONCE_TIMEOUT_MS - this.#parts.bucket.unresponsiveForMs(), MIN_TRY_MS))
     return untilAborted(this.#track(work()), AbortSignal.timeout(limitMs), () => this.#timedOut())
   }
 
@@ -87,10 +87,10 @@ export class BucketWaits {
    * even if `work` is still queued behind other work. A late result is disposed of.
    * @throws MirrorError `BUCKET_UNAVAILABLE`; the errors of `work`
    */
-  async unlessSilent<T>(ms: number, work: () => Promise<T>): Promise<T> {
+  async withIdleTimeout<T>(ms: number, work: () => Promise<T>): Promise<T> {
     const limitMs = Math.max(ms, TRY_ONCE_TIMEOUT_MS)
     const running = this.#track(work())
-    for (let leftMs = limitMs; leftMs > 0; leftMs = limitMs - this.#parts.bucket.silentForMs())
+    for (let leftMs = limitMs; leftMs > 0; leftMs = limitMs - this.#parts.bucket.unresponsiveForMs())
       if (await settledWithin(running, leftMs)) return await running
     running.then((late) => (late as Partial<Disposable> | undefined)?.[Symbol.dispose]?.()).catch(() => undefined)
     throw this.#timedOut({ silentMs: limitMs })
@@ -100,13 +100,13 @@ export class BucketWaits {
    * For archives, which clients wait for indefinitely: retries `work` while the bucket is unavailable.
    * @throws the last error of `work`; the signal's abort reason
    */
-  async patiently<T>(work: () => Promise<T>, signal = this.#parts.shutdown): Promise<T> {
+  async retryUntilOutageTimeout<T>(work: () => Promise<T>, signal = this.#parts.shutdown): Promise<T> {
     const { outageTimeoutMs } = this.#parts
     let end: number | undefined
     for (let delayMs = 100; ; delayMs = Math.min(2 * delayMs, MAX_RETRY_DELAY_MS)) {
       signal.throwIfAborted()
       try {
-        return await this.unlessSilent(end === undefined ? outageTimeoutMs : end - performance.now(), work)
+        return await this.withIdleTimeout(end === undefined ? outageTimeoutMs : end - performance.now(), work)
       } catch (error) {
         if (!isMirrorError(error) || !error.is('BUCKET_UNAVAILABLE')) throw error
         // The outage began when the bucket stopped responding, and the next attempt may hang just as long.
@@ -119,7 +119,7 @@ export class BucketWaits {
   }
 
   /** If the work fails, this logs "could not" followed by `action`. */
-  later(action: string, work: Promise<unknown>): void {
+  runInBackground(action: string, work: Promise<unknown>): void {
     const { shutdown, log } = this.#parts
     this.#track(work).catch((err: unknown) => {
       if (!shutdown.aborted) log.warn({ err }, `could not ${action}`)

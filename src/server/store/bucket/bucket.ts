@@ -47,7 +47,7 @@ export interface Bucket extends Disposable {
    */
   now(): number
   /** For how many milliseconds requests have been made without any response; 0 if the last one got a response. */
-  silentForMs(): number
+  unresponsiveForMs(): number
   /** A small object. Text beyond 32 MB is cut off. */
   read(name: string): Promise<{ readonly text: string; readonly etag: string } | undefined>
   /**

@@ -56,7 +56,7 @@ export class ChangeFeed {
    * halfway, because the intent is announced first.
    * @throws MirrorError `BUCKET_*` before anything is written; what `write` throws
    */
-  async announcing<T>(topic: string, names: readonly string[], write: () => Promise<T>): Promise<T> {
+  async withAnnouncement<T>(topic: string, names: readonly string[], write: () => Promise<T>): Promise<T> {
     const token = randomUUID()
     await this.#append([{ topic: 'begin', name: JSON.stringify({ token, topic, names }) }])
     try {

@@ -37,7 +37,7 @@ const MAX_PAGES = 1_000
 
 interface Request {
   readonly abortSignal: AbortSignal
-  restartLimit(): void
+  restartTimeout(): void
   /** Restarts the time limit with each chunk. */
   watch(bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>
 }
@@ -45,7 +45,7 @@ interface Request {
 interface S3Options {
   readonly observer?: BucketObserver
   /** Shortens the time that a request waits for an unresponsive server. */
-  readonly maxSilenceMs?: number
+  readonly maxIdleMs?: number
 }
 
 /** Makes no request yet. The caller disposes of the bucket. */
@@ -68,7 +68,7 @@ class S3Bucket implements Bucket {
   /** When the first request since the last sign of life started. */
   #unresponsiveSince: number | undefined
 
-  constructor(location: S3Location, { observer, maxSilenceMs = Infinity }: S3Options) {
+  constructor(location: S3Location, { observer, maxIdleMs = Infinity }: S3Options) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
     const client = createS3Client(location)
     const [name = '', ...directories] = bucket.split('/').filter((part) => part !== '')
@@ -78,7 +78,7 @@ class S3Bucket implements Bucket {
     this.#prefix = directories.map((directory) => `${directory}/`).join('')
     this.#encryption = { ServerSideEncryption: encryption, SSEKMSKeyId: kmsKeyId }
     this.#observer = observer
-    this.#maxIdleMs = Math.max(maxSilenceMs, MIN_IDLE_TIMEOUT_MS)
+    this.#maxIdleMs = Math.max(maxIdleMs, MIN_IDLE_TIMEOUT_MS)
     client.middlewareStack.add(
       (next) => async (request) => {
         const output = await next(request)
@@ -95,7 +95,7 @@ class S3Bucket implements Bucket {
     return this.#clockOffset === undefined ? Date.now() : Math.round(performance.now() + this.#clockOffset)
   }
 
-  silentForMs(): number {
+  unresponsiveForMs(): number {
     return this.#unresponsiveSince === undefined ? 0 : performance.now() - this.#unresponsiveSince
   }
 
@@ -117,7 +117,7 @@ class S3Bucket implements Bucket {
     const put = (condition: { IfNoneMatch: '*' } | { IfMatch: string }) =>
       this.#request('write', async (request) => {
         const send = (checksum: object) => {
-          request.restartLimit()
+          request.restartTimeout()
           return this.#client.send(new PutObjectCommand({ ...object, ...condition, ...checksum }), request)
         }
         return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ifOvertaken))?.ETag
@@ -248,9 +248,9 @@ class S3Bucket implements Bucket {
     const silentMs = Math.min(IDLE_TIMEOUT_MS[operation], this.#maxIdleMs)
     const timer = setTimeout(() => ended.abort(), silentMs)
     const abortSignal = AbortSignal.any([ended.signal, this.#closed.signal, ...(leaving ? [leaving] : [])])
-    const restartLimit = (): void => void timer.refresh()
+    const restartTimeout = (): void => void timer.refresh()
     const onChunk = (): void => {
-      restartLimit()
+      restartTimeout()
       this.#unresponsiveSince = undefined
     }
     async function* watch(bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
@@ -265,7 +265,7 @@ class S3Bucket implements Bucket {
       // The SDK caches credentials. Getting them first distinguishes STS errors from S3 errors.
       await untilAborted(this.#client.config.credentials(), abortSignal)
       hasCredentials = true
-      const result = await untilAborted(send({ abortSignal, restartLimit, watch }), abortSignal)
+      const result = await untilAborted(send({ abortSignal, restartTimeout, watch }), abortSignal)
       this.#observer?.requested(operation, 'answered')
       return result
     } catch (error) {

@@ -81,7 +81,7 @@ export class SharedStore implements AsyncDisposable {
    */
   async join(): Promise<void> {
     try {
-      await this.waits.unlessSilent(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
+      await this.waits.withIdleTimeout(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
     } catch (err) {
       if (!isMirrorError(err) || !err.is('BUCKET_UNAVAILABLE')) throw err
       this.#parts.log.warn({ err }, 'starting without the bucket')
@@ -114,8 +114,8 @@ export class SharedStore implements AsyncDisposable {
   /** While the fleet's key is being rotated, signs every record with the new key. */
   async signAgain(signal: AbortSignal): Promise<void> {
     if (!this.keys.isRotating) return
-    await each(await this.records.list([]), { atOnce: 8, signal }, ({ key }) =>
-      this.waits.patiently(() => this.records.signAgain(key), signal),
+    await each(await this.records.list([]), { concurrency: 8, signal }, ({ key }) =>
+      this.waits.retryUntilOutageTimeout(() => this.records.signAgain(key), signal),
     )
   }
 

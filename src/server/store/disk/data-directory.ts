@@ -79,7 +79,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
     const isNew = (await readFormat(dataDir)) === undefined
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
-      FolderLock.acquire({ folder: dataDir, key: 'dataDir', log, onLost: options.onLost }),
+      FolderLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
       if (isNew) await writeAtomic(directories, join(dataDir, 'format'), `${FORMAT}\n`)
@@ -107,7 +107,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       async [Symbol.asyncDispose]() {
         await journals.close()
         await withStorageErrors('release', dataDir, () => lock[Symbol.asyncDispose]())
-        await reserve.keep()
+        await reserve.allocate()
       },
     }
   } catch (error) {

@@ -93,7 +93,7 @@ export class DiskBlobStore implements BlobStore {
     return { path: this.#path(digest), [Symbol.asyncDispose]: async () => undefined }
   }
 
-  async setAside(digest: string): Promise<void> {
+  async quarantine(digest: string): Promise<void> {
     if (!isDigest(digest)) return
     const path = this.#path(digest)
     await withStorageErrors('set aside', path, () =>

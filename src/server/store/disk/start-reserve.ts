@@ -37,7 +37,7 @@ export class StartReserve {
   }
 
   /** Creates the reserve, or as much of it as fits. Never rejects. */
-  async keep(): Promise<void> {
+  async allocate(): Promise<void> {
     try {
       await using file = await open(this.#file, 'a', 0o600)
       const { size } = await file.stat()

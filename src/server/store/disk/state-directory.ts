@@ -46,8 +46,8 @@ export async function openStateDirectory(options: StateDirectoryOptions): Promis
     const { log, lockDir = stateDir, onLost } = options
     if (lockDir !== false) {
       const reserve = new StartReserve(lockDir)
-      opened.defer(() => reserve.keep())
-      const lock = await reserve.use(() => FolderLock.acquire({ folder: lockDir, key: 'stateDir', log, onLost }))
+      opened.defer(() => reserve.allocate())
+      const lock = await reserve.use(() => FolderLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }))
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     let isPrivate = true

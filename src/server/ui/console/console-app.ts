@@ -152,7 +152,7 @@ function addAction(
       show(context, await preview(requireWriteRole(context), await readForm(context))),
     )
   }
-  const audited = auditChanges({ ...parts, actionOf: () => auditName })
+  const audited = auditChanges({ ...parts, findAction: () => auditName })
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
     const change = { target: '', isChange: true }
     context.set('change', change)

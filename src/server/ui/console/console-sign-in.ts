@@ -59,7 +59,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
     const { id: requestId, fields } = accountForRoute(context)
     const operator = operators.identify(token)
     if ('refusal' in operator) {
-      observer.tokenRefused(operator.refusal)
+      observer.tokenRejected(operator.refusal)
       void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
       const message =
         operator.refusal === 'expired'

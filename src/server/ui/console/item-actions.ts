@@ -129,7 +129,7 @@ const unpin: ItemAction = {
 
 const purge: ItemAction = {
   async describe({ catalog, operations, now }, { cached, address }) {
-    const { items, size, hits, lastUsedAt } = catalog.sumUp(
+    const { items, size, hits, lastUsedAt } = catalog.buildEntry(
       address,
       cached.items.filter((item) => !catalog.isPinned(item)),
     )

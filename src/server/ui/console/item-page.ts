@@ -110,7 +110,7 @@ function archives({ catalog, url, now }: ConsoleVisit, { kind, address, version,
     ? sortVersions(new Set(cached.items.map(versionOf))).reverse()
     : [...groups.keys()]
   const page = pageOf(labels, url, (label) => label)
-  const rows = page.rows.map((label) => ({ label, ...catalog.sumUp(address, groups.get(label) ?? []) }))
+  const rows = page.rows.map((label) => ({ label, ...catalog.buildEntry(address, groups.get(label) ?? []) }))
   const list = table('Cached archives', rows, [
     {
       title: listsVersions ? 'Version' : 'Archive',

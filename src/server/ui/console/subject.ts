@@ -44,7 +44,13 @@ export async function readSubject({ catalog, defaultOrigin }: ConsoleVisit, form
   const items = (found?.items ?? []).filter(
     (item) => isCached(item) && (version === undefined || versionOf(item) === version),
   )
-  return { kind, address, version, name: [address, version].join(' ').trim(), cached: catalog.sumUp(address, items) }
+  return {
+    kind,
+    address,
+    version,
+    name: [address, version].join(' ').trim(),
+    cached: catalog.buildEntry(address, items),
+  }
 }
 
 function parse(text: string, defaultOrigin: Hostname): NamedSubject {

@@ -22,7 +22,7 @@ export interface GitCommandOptions extends GitContext {
   /** Standard input. */
   readonly input?: string
   /** Gets the end of what a successful command wrote to standard error. */
-  readonly onMessages?: (stderr: string) => void
+  readonly onStderr?: (stderr: string) => void
 }
 
 /**
@@ -39,7 +39,7 @@ export function inRepository(gitDir: string, env: Environment): GitContext {
  */
 export async function runGit(
   args: readonly string[],
-  { cwd, env, signal, input, onMessages }: GitCommandOptions,
+  { cwd, env, signal, input, onStderr }: GitCommandOptions,
 ): Promise<Buffer> {
   await using git = await startGit(args, { cwd, env, signal })
   if (input !== undefined) git.write(input)
@@ -47,7 +47,7 @@ export async function runGit(
   const output = await readAll(git.output)
   const { code, stderr } = await git.exit
   if (code !== 0) throw new GitFailed(stderr)
-  onMessages?.(stderr)
+  onStderr?.(stderr)
   return output
 }
 

@@ -16,7 +16,7 @@ import { type ConnectedGit, GitSession } from './git-session.ts'
 import { TunnelProxy } from './tunnel-proxy.ts'
 
 export interface GitRepositoriesOptions {
-  readonly urlRules: UrlRules
+  readonly assertUrlAllowed: UrlRules
   readonly dial: Dial
   readonly credentials: ReadonlyMap<string, GitCredentials>
   /** PEM texts, added to the public roots. */
@@ -55,7 +55,7 @@ export class GitRepositories {
   async open(source: GitSource, signal: AbortSignal): Promise<ModuleTree> {
     return await this.#attempt(source, signal, async (session, opened) => {
       const { entries, commit, moving } = await session.fetch(source, { prefix: '', depth: 0 })
-      const layout = layOutTree(entries, { limits: this.#options.limits, singleFolder: false })
+      const layout = layOutTree(entries, { limits: this.#options.limits, stripTopDirectory: false })
       return new GitTree({ kind: 'commit', commit, moving }, layout, opened.move())
     })
   }
@@ -86,7 +86,7 @@ export class GitRepositories {
     this.#assertAllowed(source)
     const { retries, observer, log } = this.#options
     const { url } = source
-    const attempts = new Retries({ url, signal, retries, patienceMs: MAX_WAIT_MS, observer, log, random: Math.random })
+    const attempts = new Retries({ url, signal, retries, maxWaitMs: MAX_WAIT_MS, observer, log, random: Math.random })
     return await attempts.run(async () => {
       await using opened = new AsyncDisposableStack()
       const session = await this.#startSession(opened, signal)
@@ -95,12 +95,12 @@ export class GitRepositories {
   }
 
   async #startSession(opened: AsyncDisposableStack, signal: AbortSignal): Promise<GitSession> {
-    const { workspaces, urlRules, dial, limits, idleTimeoutMs, observer, allowFile = false } = this.#options
+    const { workspaces, assertUrlAllowed, dial, limits, idleTimeoutMs, observer, allowFile = false } = this.#options
     const { credentials, ca, userAgent } = this.#options
     const workspace = opened.use(await workspaces.create())
     const received = (host: string, bytes: number): void => observer.received(host, bytes)
     const maxBytes = limits.downloadBytes
-    const proxy = opened.use(await TunnelProxy.start({ urlRules, dial, maxBytes, idleTimeoutMs, received }))
+    const proxy = opened.use(await TunnelProxy.start({ assertUrlAllowed, dial, maxBytes, idleTimeoutMs, received }))
     const directory = workspace.path
     const env = await workspace.run(() =>
       makeGitEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
@@ -110,7 +110,7 @@ export class GitRepositories {
       proxy,
       env,
       credentials,
-      accepted: this.#acceptedAuthHeaders,
+      acceptedAuthHeaders: this.#acceptedAuthHeaders,
       rateLimits: this.#rateLimits,
       opened,
       signal,
@@ -125,7 +125,7 @@ export class GitRepositories {
     if (scheme === 'file' && this.#options.allowFile === true) return
     if (scheme !== 'https' && scheme !== 'ssh')
       throw refusedSource(`git::${scheme}`, 'only https and ssh are allowed for repositories')
-    this.#options.urlRules(new URL(`https://${url.hostname}:${url.port || (scheme === 'ssh' ? 22 : 443)}/`))
+    this.#options.assertUrlAllowed(new URL(`https://${url.hostname}:${url.port || (scheme === 'ssh' ? 22 : 443)}/`))
     if (scheme === 'https') return
     const host = sshHost(url)
     const { sshKeyFile, knownHostsFile } = this.#options.credentials.get(host) ?? {}

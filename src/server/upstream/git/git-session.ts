@@ -28,7 +28,7 @@ export interface GitSessionParts {
   /** By `host[:port]`, as configured. */
   readonly credentials: ReadonlyMap<string, GitCredentials>
   /** The `Authorization` header that each host accepted last. Sessions share and update it. */
-  readonly accepted: Map<string, string>
+  readonly acceptedAuthHeaders: Map<string, string>
   readonly rateLimits: RateLimits
   /** Collects what the session opens. The caller closes it after the session. */
   readonly opened: AsyncDisposableStack
@@ -73,7 +73,7 @@ export class GitSession {
    */
   async run<T>({ url }: GitSource, work: () => Promise<T>): Promise<T> {
     const { workspace, proxy, rateLimits, signal } = this.#parts
-    rateLimits.assertOpen(url)
+    rateLimits.assertNotPaused(url)
     try {
       return await workspace.run(work)
     } catch (error) {
@@ -134,14 +134,14 @@ export class GitSession {
    * git's default behavior: no login until a host requests one.
    */
   async #withAccess<T>({ url, login }: GitSource, work: (env: Environment) => Promise<T>): Promise<T> {
-    const { workspace, proxy, env, credentials, accepted } = this.#parts
+    const { workspace, proxy, env, credentials, acceptedAuthHeaders } = this.#parts
     const forms = login === undefined ? listAuthorizations(url.host, credentials.get(url.host)) : [formatBasic(login)]
     // Hosts lock accounts after repeated failures, so the form that worked last goes first.
-    const ordered = new Set([...forms.filter((form) => form === accepted.get(url.host)), ...forms])
+    const ordered = new Set([...forms.filter((form) => form === acceptedAuthHeaders.get(url.host)), ...forms])
     for (const authorization of url.protocol === 'https:' ? ordered : []) {
       try {
         const result = await work(await withLogin(env, { url, authorization, proxy, directory: workspace.path }))
-        if (forms.length > 1) accepted.set(url.host, authorization)
+        if (forms.length > 1) acceptedAuthHeaders.set(url.host, authorization)
         return result
       } catch (error) {
         if (proxy.failure !== undefined || !isAccessRefused(error)) throw error

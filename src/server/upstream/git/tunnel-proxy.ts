@@ -12,7 +12,7 @@ import type { Dial } from './dial.ts'
 
 export interface TunnelProxyOptions {
   /** Checks every host before a connection is made. */
-  readonly urlRules: UrlRules
+  readonly assertUrlAllowed: UrlRules
   readonly dial: Dial
   /** Limit of the bytes received over all tunnels together. */
   readonly maxBytes: number
@@ -85,7 +85,7 @@ export class TunnelProxy implements AsyncDisposable {
     if (url === null) return void client.end('HTTP/1.1 400 Bad Request\r\n\r\n')
     if (allowed !== 'any' && allowed !== authorityOf(url)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     try {
-      this.#options.urlRules(url)
+      this.#options.assertUrlAllowed(url)
       const server = await this.#options.dial(url)
       this.#trackSocket(server)
       if (client.destroyed) return void server.destroy()

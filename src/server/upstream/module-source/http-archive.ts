@@ -38,7 +38,7 @@ export async function openHttpArchive(
   }
   return await unpackTree(
     fetchTo,
-    { workspaces, limits, stated: source.format, singleFolder: stripTopDirectory },
+    { workspaces, limits, declaredFormat: source.format, stripTopDirectory },
     request.signal,
   )
 }
@@ -82,7 +82,7 @@ async function findExpectedDigest(
 ): Promise<ArchiveDigest | undefined> {
   if (checksum === undefined || 'hex' in checksum) return checksum
   const { listedIn } = checksum
-  const { status, body } = await client.fetchDocument({
+  const { status, body } = await client.fetchMetadata({
     url: listedIn,
     signal,
     hops,

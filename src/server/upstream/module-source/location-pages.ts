@@ -41,7 +41,7 @@ async function fetchPageLocation(
   page.search += `${page.search === '' ? '' : '&'}terraform-get=1`
   try {
     const options = { signal, hops, accept: '*/*', maxBytes: MAX_PAGE_BYTES, login }
-    const { status, terraformGet: header, body } = await client.fetchDocument({ url: page, ...options })
+    const { status, terraformGet: header, body } = await client.fetchMetadata({ url: page, ...options })
     return status < 300 ? findPageLocation({ url, header, body }) : undefined
   } catch (error) {
     // A response this large is an archive, not a page.

@@ -22,7 +22,7 @@ export function createOriginRepositories(client: OriginClientOptions, git: Origi
   return new GitRepositories({
     ...git,
     credentials: own === undefined ? git.credentials : new Map([...git.credentials, [hostname, own]]),
-    urlRules: createUrlRules({ ...client, allowHttp: false, hasAddress: address !== undefined, allowedHosts }),
+    assertUrlAllowed: createUrlRules({ ...client, allowHttp: false, hasAddress: address !== undefined, allowedHosts }),
     dial: createDial({
       ...client,
       address,

@@ -33,5 +33,5 @@ export async function openPackedModule(
     }
     return revision
   }
-  return await unpackTree(writeTo, { ...parts, stated: 'tar.gz', singleFolder: false }, signal)
+  return await unpackTree(writeTo, { ...parts, declaredFormat: 'tar.gz', stripTopDirectory: false }, signal)
 }

@@ -19,9 +19,9 @@ export interface UnpackingParts {
   readonly workspaces: Workspaces
   readonly limits: ModuleLimits
   /** The format according to the source. Used only if the first bytes do not identify the format. */
-  readonly stated: ArchiveFormat | undefined
+  readonly declaredFormat: ArchiveFormat | undefined
   /** All files are in one top directory, which is left out of their paths. */
-  readonly singleFolder: boolean
+  readonly stripTopDirectory: boolean
 }
 
 /**
@@ -30,7 +30,7 @@ export interface UnpackingParts {
  */
 export async function unpackTree(
   fetchTo: (path: string) => Promise<ModuleRevision>,
-  { workspaces, limits, stated, singleFolder }: UnpackingParts,
+  { workspaces, limits, declaredFormat, stripTopDirectory }: UnpackingParts,
   signal: AbortSignal,
 ): Promise<ModuleTree> {
   await using opened = new AsyncDisposableStack()
@@ -39,8 +39,8 @@ export async function unpackTree(
     const path = join(workspace.path, 'archive')
     const spoolPath = join(workspace.path, 'spool')
     const revision = await fetchTo(path)
-    const entries = await unpackInThread({ path, spoolPath, stated, limits }, signal)
-    const layout = layOutTree(entries, { limits, singleFolder })
+    const entries = await unpackInThread({ path, spoolPath, stated: declaredFormat, limits }, signal)
+    const layout = layOutTree(entries, { limits, stripTopDirectory })
     const spool = opened.use(await open(spoolPath, 'r'))
     return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })
   })

@@ -80,7 +80,7 @@ export class ArchiveDigests {
   }
 
   /** True if the archive was hashed before, or did not have the expected digest. */
-  async isInDoubt(archive: WantedArchive): Promise<boolean> {
+  async needsComputedDigest(archive: WantedArchive): Promise<boolean> {
     return (await this.#parts.memory.get(getStoreKey(archive))) !== undefined
   }
 

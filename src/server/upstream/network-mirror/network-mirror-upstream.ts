@@ -113,7 +113,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const statedHashes = stringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
     const filename = mirrorFileName({ address: query.address, version: assertVersion(query.spelling), platform })
     const source = { filename, archiveUrl: url.href, documentUrl }
-    const waiting = AbortSignal.any([query.patience, signal])
+    const waiting = AbortSignal.any([query.softDeadline, signal])
     try {
       const shasum =
         (await this.#findDeclaredDigest(source, statedHashes)) ??
@@ -140,7 +140,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
   async #findDeclaredDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
     const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
     if (only === undefined || others.length > 0) return undefined
-    if (hashes.some((hash) => hash !== only) && (await this.#digests.isInDoubt(source))) return undefined
+    if (hashes.some((hash) => hash !== only) && (await this.#digests.needsComputedDigest(source))) return undefined
     return assertSha256(only.slice('zh:'.length))
   }
 
@@ -175,7 +175,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     key: string,
     { signal, hops, memory }: UpstreamRequest,
   ): Promise<{ url: URL; members?: JsonObject }> {
-    const response = await this.#parts.client.fetchDocument({
+    const response = await this.#parts.client.fetchMetadata({
       url: this.#metadataUrl(address, name),
       signal,
       hops,

@@ -32,11 +32,11 @@ export class ParentClient implements OriginClient, Parent {
     this.#token = token
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
+  async fetchMetadata(request: DocumentRequest): Promise<DocumentResponse> {
     const url = String(request.url)
     await this.refreshToken()
     // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
-    const response = await this.#client.fetchDocument({ ...request, isProbe: DOWNLOAD_METADATA.test(url) })
+    const response = await this.#client.fetchMetadata({ ...request, isProbe: DOWNLOAD_METADATA.test(url) })
     const { status } = response
     const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
     if (isFailure || status === 401 || status === 403) throw this.#toError(response)
@@ -49,7 +49,7 @@ export class ParentClient implements OriginClient, Parent {
   }
 
   async get(path: string, request: UpstreamRequest): Promise<Buffer> {
-    const response = await this.fetchDocument({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
+    const response = await this.fetchMetadata({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
     if (response.status !== 200) throw this.#toError(response)
     return response.body
   }

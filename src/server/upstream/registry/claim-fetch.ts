@@ -32,7 +32,7 @@ interface ReleaseOrigin {
   /** URL of `NAMESPACE/TYPE/` below the origin's service. */
   readonly base: URL
   readonly request: UpstreamRequest
-  readonly forecast: ChecksumsForecast
+  readonly predictor: ChecksumsForecast
 }
 
 /**
@@ -45,15 +45,15 @@ interface ReleaseOrigin {
  */
 export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
   using fetch = new ReleaseFetch(query, origin)
-  if (query.platforms.length > 0) await fetch.askAll(query.platforms, { guessed: false })
-  else await fetch.askAll(COMMON_PLATFORMS, { guessed: true })
-  return fetch.claim()
+  if (query.platforms.length > 0) await fetch.requestPlatforms(query.platforms, { guessed: false })
+  else await fetch.requestPlatforms(COMMON_PLATFORMS, { guessed: true })
+  return fetch.result()
 }
 
 /** The pending requests for SHA256SUMS and its signature. */
 interface ChecksumsRequests extends ChecksumsUrls {
-  readonly whole: Promise<Buffer | MirrorError>
-  readonly signed: Promise<Buffer | MirrorError> | undefined
+  readonly sumsFile: Promise<Buffer | MirrorError>
+  readonly signatureFile: Promise<Buffer | MirrorError> | undefined
 }
 
 /** The state of one release while its responses arrive. */
@@ -75,12 +75,12 @@ class ReleaseFetch implements Disposable {
     this.#query = query
     this.#origin = origin
     this.#signal = AbortSignal.any([origin.request.signal, this.#enough.signal])
-    query.patience.addEventListener('abort', () => this.#endIfEnough(), { once: true, signal: this.#signal })
-    origin.forecast.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
+    query.softDeadline.addEventListener('abort', () => this.#endIfEnough(), { once: true, signal: this.#signal })
+    origin.predictor.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
       if (this.#checksumsUrls.length > 0) return
       this.#early = this.#requestChecksums(urls)
       // No one awaits a wrong prediction.
-      void Promise.allSettled([this.#early.whole, this.#early.signed])
+      void Promise.allSettled([this.#early.sumsFile, this.#early.signatureFile])
     })
   }
 
@@ -89,7 +89,7 @@ class ReleaseFetch implements Disposable {
   }
 
   /** `guessed`: the origin never listed these platforms, so a 404 needs no report. */
-  async askAll(platforms: readonly Platform[], { guessed }: { guessed: boolean }): Promise<void> {
+  async requestPlatforms(platforms: readonly Platform[], { guessed }: { guessed: boolean }): Promise<void> {
     // Register all platforms first, so that none counts as guessed when SHA256SUMS names it too.
     const waiting = platforms.filter((platform) => this.#register(platform, guessed)).values()
     const requestNext = async (): Promise<void> => {
@@ -98,7 +98,7 @@ class ReleaseFetch implements Disposable {
     await Promise.all(Array.from({ length: MAX_CONCURRENT_PLATFORMS }, requestNext))
   }
 
-  claim(): ReleaseClaim {
+  result(): ReleaseClaim {
     const platforms = [...this.#platforms.values()].filter((entry) => entry !== undefined)
     return { platforms, checksums: this.#checksums }
   }
@@ -138,7 +138,7 @@ class ReleaseFetch implements Disposable {
     const { client, base, request } = this.#origin
     const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
     try {
-      const response = await client.fetchDocument({
+      const response = await client.fetchMetadata({
         url,
         signal: this.#signal,
         hops: request.hops,
@@ -161,18 +161,19 @@ class ReleaseFetch implements Disposable {
       signatureUrl === undefined
         ? undefined
         : this.#fetchFile(signatureUrl, 'checksums signature', MAX_SIGNATURE_BYTES, signature)
-    return { sumsUrl, signatureUrl, whole: sumsFile, signed: signatureFile }
+    return { sumsUrl, signatureUrl, sumsFile, signatureFile }
   }
 
   async #fetchChecksums(index: number, urls: ChecksumsUrls): Promise<void> {
-    const { forecast, base } = this.#origin
-    forecast.learn({ provider: base.href, spelling: this.#query.spelling }, urls)
+    const { predictor, base } = this.#origin
+    predictor.learn({ provider: base.href, spelling: this.#query.spelling }, urls)
     const early = this.#early
-    const { whole, signed } = early !== undefined && isSamePair(early, urls) ? early : this.#requestChecksums(urls)
-    const extended = whole.then((file) =>
-      this.#query.extend && Buffer.isBuffer(file) ? this.#requestPlatformsInSums(file) : undefined,
+    const { sumsFile, signatureFile } =
+      early !== undefined && isSamePair(early, urls) ? early : this.#requestChecksums(urls)
+    const extended = sumsFile.then((file) =>
+      this.#query.includeUnlistedPlatforms && Buffer.isBuffer(file) ? this.#requestPlatformsInSums(file) : undefined,
     )
-    const fetched = Promise.all([whole, signed]).then(([sums, signature]) => {
+    const fetched = Promise.all([sumsFile, signatureFile]).then(([sums, signature]) => {
       this.#checksums[index] = { ...urls, sums, signature }
       this.#endIfEnough()
     })
@@ -180,11 +181,11 @@ class ReleaseFetch implements Disposable {
   }
 
   #endIfEnough(): void {
-    const { patience } = this.#query
-    if (!patience.aborted) return
+    const { softDeadline } = this.#query
+    if (!softDeadline.aborted) return
     const isComplete = (entry: PlatformClaim | undefined): boolean =>
       entry?.kind === 'published' && (entry.checksums === undefined || this.#checksums[entry.checksums] !== undefined)
-    if ([...this.#platforms.values()].some(isComplete)) this.#enough.abort(patience.reason)
+    if ([...this.#platforms.values()].some(isComplete)) this.#enough.abort(softDeadline.reason)
   }
 
   async #requestPlatformsInSums(sums: Buffer): Promise<void> {
@@ -193,14 +194,14 @@ class ReleaseFetch implements Disposable {
       if (!this.#platforms.has(formatPlatform({ os, arch }))) named.push({ os, arch })
       if (named.length === MAX_PLATFORMS) break
     }
-    await this.askAll(named, { guessed: true })
+    await this.requestPlatforms(named, { guessed: true })
   }
 
   async #fetchFile(url: string, what: string, maxBytes: number, stored?: Uint8Array): Promise<Buffer | MirrorError> {
     if (stored !== undefined) return Buffer.from(stored)
     const { client, request } = this.#origin
     try {
-      const response = await client.fetchDocument({
+      const response = await client.fetchMetadata({
         url,
         signal: this.#signal,
         hops: request.hops,

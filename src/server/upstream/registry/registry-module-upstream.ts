@@ -92,7 +92,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   ): Promise<DocumentResponse> {
     const { signal, hops, memory } = request
     const url = new URL(path, await this.#moduleBase(address, request))
-    return await this.#options.client.fetchDocument({ url, signal, hops, memory, ...limits, trusted: true })
+    return await this.#options.client.fetchMetadata({ url, signal, hops, memory, ...limits, trusted: true })
   }
 
   /** URL of `NAMESPACE/NAME/SYSTEM/` below the origin's service. */

@@ -62,7 +62,7 @@ export class RegistryUpstream implements ProviderUpstream {
     const { client, discovery } = this.#options
     const { url } = await discovery.serviceBase('providers.v1', request)
     const base = providerBase(query.address, url)
-    return await fetchRelease(query, { client, base, request, forecast: this.#predictor })
+    return await fetchRelease(query, { client, base, request, predictor: this.#predictor })
   }
 
   openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream> {
@@ -77,7 +77,7 @@ export class RegistryUpstream implements ProviderUpstream {
   /** Fetches metadata by its path below `NAMESPACE/TYPE/`. */
   async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentResponse> {
     return await askProviderService(this.#options, request, (service, signal) =>
-      this.#options.client.fetchDocument({
+      this.#options.client.fetchMetadata({
         url: new URL(path, providerBase(address, service)),
         signal,
         hops: request.hops,

@@ -128,9 +128,9 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
   async #fetchList({ url, isGit }: VersionSource, request: UpstreamRequest): Promise<DocumentResponse> {
     const { client, gitLogin } = this.#options
     const anonymous = { ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES }
-    const first = isGit && gitLogin && (await client.fetchDocument({ ...anonymous, login: gitLogin }))
+    const first = isGit && gitLogin && (await client.fetchMetadata({ ...anonymous, login: gitLogin }))
     // The list is public, so an expired token must not hide it.
-    return first?.status === 200 ? first : await client.fetchDocument(anonymous)
+    return first?.status === 200 ? first : await client.fetchMetadata(anonymous)
   }
 
   #statusError(response: DocumentResponse, what: string): MirrorError {
@@ -154,7 +154,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
   }
 
   #fetch(url: string, { signal, hops }: UpstreamRequest): Promise<DocumentResponse> {
-    return this.#options.client.fetchDocument({ url, signal, hops, accept: '*/*', maxBytes: MAX_FILE_BYTES })
+    return this.#options.client.fetchMetadata({ url, signal, hops, accept: '*/*', maxBytes: MAX_FILE_BYTES })
   }
 
   #sumsUrl(version: string): string {

@@ -42,13 +42,13 @@ export interface BareCopiesParts {
   /** The size limit of a bundle. */
   readonly maxBytes: Reloadable<number>
   /** The fetcher that applies a host's connection rules. */
-  readonly repositoriesOf: (host: string) => GitRepositories
+  readonly getGitFetcher: (host: string) => GitRepositories
   /** The URL below which a host has its repositories, and which commits may be requested from it. */
-  readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
+  readonly getHostSettings: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
-  readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+  readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
   /** The commits that pin sets record. */
-  readonly pinnedOf: (address: RepositoryAddress) => string[]
+  readonly getPinnedCommits: (address: RepositoryAddress) => string[]
   /** True if a damaged copy stays, because there is nothing to clone it from. */
   readonly keepsDamaged: (host: string) => boolean
   readonly shutdown: AbortSignal
@@ -93,7 +93,7 @@ export class BareCopies implements RepositoryCopies {
     const copy = this.#getDirectory(address)
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
-    this.#responses.forget(copy)
+    this.#responses.invalidate(copy)
     await rm(copy, { recursive: true, force: true })
   }
 
@@ -109,23 +109,23 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
-    const { repositoriesOf, settingsOf, mayFollow, pinnedOf } = this.#parts
-    const { base, ...rules } = settingsOf(address.host)
+    const { getGitFetcher, getHostSettings, mayFollowRename, getPinnedCommits } = this.#parts
+    const { base, ...rules } = getHostSettings(address.host)
     const { wanted = [], signal } = options
     const copy = this.#getDirectory(address)
     const lost = this.#lost.get(copy) ?? new Set()
     this.#lost.set(copy, lost, { noUpdateTTL: true })
-    return await repositoriesOf(address.host)
+    return await getGitFetcher(address.host)
       .connect(sourceOf(address, base), signal, async (git) => {
         const seenAt = Date.now()
-        const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollow })
+        const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollowRename })
         // Git takes some error pages with status 200 for an empty repository.
         if (listing === '' && (await this.has(address)) && (await listRefs(git, copy)) !== '')
           throw invalid(
             url,
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
-        const remote = { git, url, lost, refs: parseRefs(listing), pinned: pinnedOf(address) }
+        const remote = { git, url, lost, refs: parseRefs(listing), pinned: getPinnedCommits(address) }
         const updated = await this.#cloneOrUpdate(address, remote, options)
         await writeRefsDate(copy, seenAt)
         if (wanted.length === 0) return updated
@@ -136,7 +136,7 @@ export class BareCopies implements RepositoryCopies {
         })
       })
       .catch(explainAbsence)
-      .finally(() => this.#responses.forget(this.#getDirectory(address)))
+      .finally(() => this.#responses.invalidate(this.#getDirectory(address)))
   }
 
   async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
@@ -159,7 +159,7 @@ export class BareCopies implements RepositoryCopies {
       const merged = isIntact ? await withNewerRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
       // A root module may refer to any commit that clients could get so far.
       const served = merged ? objectsOf(merged.stored, 'commit').values() : []
-      const remote = { ...unpacked, pinned: [...this.#parts.pinnedOf(address), ...served] }
+      const remote = { ...unpacked, pinned: [...this.#parts.getPinnedCommits(address), ...served] }
       const updated = merged
         ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
         : await cloneCopy(remote, copy, options)
@@ -171,7 +171,7 @@ export class BareCopies implements RepositoryCopies {
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
       return await this.#addOffBranchCommits(updated, remote, copy, wanted)
-    }).finally(() => this.#responses.forget(this.#getDirectory(address)))
+    }).finally(() => this.#responses.invalidate(this.#getDirectory(address)))
   }
 
   async export(
@@ -182,7 +182,7 @@ export class BareCopies implements RepositoryCopies {
     await using opened = new AsyncDisposableStack()
     const workspace = opened.use(await this.#parts.workspaces.create())
     const git = localGit(workspace.path, signal)
-    const pinned = { own: [], all: [], ...refs, commits: this.#parts.pinnedOf(address) }
+    const pinned = { own: [], all: [], ...refs, commits: this.#parts.getPinnedCommits(address) }
     const bundle = await withBundleErrors(workspace, 'export', () =>
       createBundle(git, this.#getDirectory(address), pinned),
     )
@@ -225,20 +225,26 @@ export class BareCopies implements RepositoryCopies {
     return (await this.has(address)) && (await hasAllObjects(this.#getDirectory(address), options))
   }
 
-  async tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
+  async runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     const copy = this.#getDirectory(address)
     const inode = await inodeOf(copy)
     if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
     else if (!this.#parts.keepsDamaged(address.host)) await dropCopy(copy, inode)
   }
 
-  async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
-    return await this.#responses.answer(this.#getDirectory(address), request, () =>
+  async serveUploadPack(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): Promise<AsyncIterable<Uint8Array> | undefined> {
+    return await this.#responses.serve(this.#getDirectory(address), request, () =>
       this.#runUploadPack(address, request),
     )
   }
 
-  async #runUploadPack(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {
+  async #runUploadPack(
+    address: RepositoryAddress,
+    request: UploadPackRequest,
+  ): ReturnType<RepositoryCopies['serveUploadPack']> {
     const copy = this.#getDirectory(address)
     const inode = await inodeOf(copy)
     return await answerUploadPack(copy, request, async () => {

@@ -18,7 +18,7 @@ export async function openCommitTree(copy: string, commit: string, signal: Abort
     const url = urls?.get(link.path)
     return url === undefined ? [] : [{ ...link, url }]
   })
-  const layout = layOutTree(entries.filter(staysInside), { limits: LIMITS, singleFolder: false })
+  const layout = layOutTree(entries.filter(staysInside), { limits: LIMITS, stripTopDirectory: false })
   const files = new Map(
     Array.from(layout.files, ([path, { content, ...file }]) => [
       path,

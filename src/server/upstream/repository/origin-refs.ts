@@ -14,7 +14,7 @@ import type { UpdateOptions } from '../repository-copies.ts'
 export interface OriginRules extends Pick<UpdateOptions, 'onListed'> {
   /** The URL that the path of a repository is appended to. */
   readonly base: string
-  readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+  readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
 }
 
 /** The output of `git ls-remote`, and the URL that it came from. */
@@ -37,7 +37,7 @@ export function sourceOf({ path }: RepositoryAddress, base: string): GitSource {
 export async function listOrigin(
   git: ConnectedGit,
   address: RepositoryAddress,
-  { base, mayFollow, onListed }: OriginRules,
+  { base, mayFollowRename, onListed }: OriginRules,
 ): Promise<Listed> {
   const { url } = sourceOf(address, base)
   const listed = await listRemote(git, url).catch(async (error: unknown) => {
@@ -49,7 +49,7 @@ export async function listOrigin(
   const current = addressAt(listed.url, { address, base })
   const isRenamed = current.host !== address.host || current.path !== address.path
   await onListed?.(isRenamed ? current : undefined)
-  if (!isRenamed || (current.host === address.host && mayFollow(address, current))) return listed
+  if (!isRenamed || (current.host === address.host && mayFollowRename(address, current))) return listed
   // The new name may be a secret of another team.
   const reason = 'it was renamed, and `include` or a policy does not allow its new name'
   const fields = placeOf(url)
@@ -58,10 +58,10 @@ export async function listOrigin(
 
 async function listRemote(git: ConnectedGit, url: URL): Promise<Listed> {
   let messages = ''
-  const onMessages = (stderr: string): void => {
+  const onStderr = (stderr: string): void => {
     messages = stderr
   }
-  const listing = await git.run(['ls-remote', '--symref', '--', url.href], { onMessages })
+  const listing = await git.run(['ls-remote', '--symref', '--', url.href], { onStderr })
   return { url: new URL(/redirecting to (\S+)/.exec(messages)?.[1] ?? url), listing }
 }
 

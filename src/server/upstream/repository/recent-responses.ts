@@ -11,7 +11,7 @@ const MAX_TOTAL_BYTES = 32 * 1024 * 1024
 type GitResponse = AsyncIterable<Uint8Array>
 
 interface Recording {
-  readonly pieces: Uint8Array[]
+  readonly chunks: Uint8Array[]
   /** Resolved when equal requests should wait no longer. */
   readonly wait: PromiseWithResolvers<void>
   readonly isComplete: boolean
@@ -29,9 +29,9 @@ export class RecentResponses {
     ttl: TTL_MS,
     ttlAutopurge: true,
     noDisposeOnSet: true,
-    dispose: ({ pieces, wait, isComplete }) => {
+    dispose: ({ chunks, wait, isComplete }) => {
       // A slow client must not keep memory that is no longer counted.
-      if (!isComplete) pieces.length = 0
+      if (!isComplete) chunks.length = 0
       wait.resolve()
     },
   })
@@ -44,7 +44,7 @@ export class RecentResponses {
    * Replays a recent response if it was complete and small, or else calls `runGit`.
    * @throws the errors of `runGit`
    */
-  async answer(
+  async serve(
     copy: string,
     { protocol, body }: UploadPackRequest,
     runGit: () => Promise<GitResponse | undefined>,
@@ -54,16 +54,16 @@ export class RecentResponses {
     if (first === undefined) return await this.#runAndRecord(key, runGit)
     await first.wait.promise
     const recording = this.#recordings.get(key)
-    return recording?.isComplete ? replay(recording.pieces) : await runGit()
+    return recording?.isComplete ? replay(recording.chunks) : await runGit()
   }
 
   /** Drops the responses of a copy that has changed, including those that are still being sent. */
-  forget(copy: string): void {
+  invalidate(copy: string): void {
     for (const key of [...this.#recordings.keys()]) if (key.startsWith(`${copy}\0`)) this.#recordings.delete(key)
   }
 
   async #runAndRecord(key: string, runGit: () => Promise<GitResponse | undefined>): Promise<GitResponse | undefined> {
-    const recording: Recording = { pieces: [], wait: Promise.withResolvers(), isComplete: false }
+    const recording: Recording = { chunks: [], wait: Promise.withResolvers(), isComplete: false }
     this.#recordings.set(key, recording, { size: 1 })
     setTimeout(recording.wait.resolve, this.#waitMs).unref()
     let response: GitResponse | undefined
@@ -81,7 +81,7 @@ export class RecentResponses {
       for await (const chunk of response) {
         size += chunk.length
         if (this.#isRecording(key, recording)) {
-          recording.pieces.push(chunk)
+          recording.chunks.push(chunk)
           if (size > MAX_RESPONSE_BYTES) this.#recordings.delete(key)
           // The cache takes a new size only with a new value.
           else this.#recordings.set(key, { ...recording }, { size })
@@ -100,9 +100,9 @@ export class RecentResponses {
   }
 
   /** False once it is complete, or was dropped. */
-  #isRecording(key: string, { pieces }: Recording): boolean {
+  #isRecording(key: string, { chunks }: Recording): boolean {
     const current = this.#recordings.peek(key)
-    return current?.pieces === pieces && !current.isComplete
+    return current?.chunks === chunks && !current.isComplete
   }
 }
 

@@ -68,7 +68,7 @@ export class TerragruntFile implements Layer {
   constructor(path: string, context: TerragruntContext) {
     const { tree } = context.directory
     this.path = path
-    this.body = tree.once(`terragrunt ${path}`, () => tree.keep(tree.parse(path, SCHEMA)))
+    this.body = tree.memoize(`terragrunt ${path}`, () => tree.retain(tree.parse(path, SCHEMA)))
     this.#context = context
     this.#tree = tree
     const locals = blocksOf(this.body, 'locals').flatMap(({ body }) => [...body.attributes])

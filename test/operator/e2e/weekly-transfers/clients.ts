@@ -53,7 +53,7 @@ export async function getModules(mirror: TestMirror, root: Root, client: Client)
 /** Runs `init` under `exec`, which tells the mirror what is missing. */
 export async function reportNeeds(mirror: TestMirror, { root, client }: Use): Promise<void> {
   await using laptop = await Laptop.create(client)
-  await laptop.use(mirror)
+  await laptop.useMirror(mirror)
   await laptop.exec([client.program, 'init'], { cwd: await laptop.project(root.files), env: { no_proxy: 'localhost' } })
 }
 

@@ -63,7 +63,7 @@ it('the inventory is built from the records once, and loaded from its snapshot a
   const before = openStock({ journal })
   await before.save(A)
   await before.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
-  await writeTo(before.cachedProviders).saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
+  await writeTo(before.providerStore).saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
   const fresh = openStock({ records: before.records, journal: await new MemoryStateStore().journal('other') })
   expect(fresh.inventory.isComplete).toBe(false)
   await fresh.inventory.start(fresh.itemRecords, never)
@@ -77,8 +77,8 @@ it('the inventory is built from the records once, and loaded from its snapshot a
   const started = after.inventory.start(blocked, never)
   await after.inventory.whenComplete(never)
   expect(after.inventory.all()).toEqual(before.inventory.all())
-  expect(after.inventory.needs(digestOf('sums of c'))).toBe(true)
-  expect(after.inventory.needs(digestOf('sums of nobody'))).toBe(false)
+  expect(after.inventory.isReferenced(digestOf('sums of c'))).toBe(true)
+  expect(after.inventory.isReferenced(digestOf('sums of nobody'))).toBe(false)
   for (const { go } of blocked) go.resolve()
   await started
   await after.inventory.whenReconciled(never)
@@ -225,7 +225,7 @@ it('the inventory matches the disk after a failed write', async () => {
   }
   await expect(cache.save(C)).rejects.toThrow('sync')
   expect(cache.inventory.all()).toEqual([itemOf(withHost(A), A), itemOf(withHost(C), C)])
-  expect((await cache.cachedProviders.find(packageId(C))).archives.size).toBe(1)
+  expect((await cache.providerStore.find(packageId(C))).archives.size).toBe(1)
 })
 
 it('write errors in the inventory journal are logged once, and do not fail changes', async () => {

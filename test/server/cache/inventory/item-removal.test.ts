@@ -38,7 +38,7 @@ it('removing an item deletes its record and blob, and returns the freed bytes', 
   await addItem(A)
   expect(await remove(A)).toBe(A.length)
   expect(await hasBlob(A)).toBe(false)
-  expect((await cache.cachedProviders.find(packageId(A))).archives.size).toBe(0)
+  expect((await cache.providerStore.find(packageId(A))).archives.size).toBe(0)
   expect(cache.inventory.count('provider')).toBe(0)
 })
 
@@ -52,7 +52,7 @@ it('a blob that two items share is deleted only when both are removed', async ()
 })
 
 it('removing an item keeps its blob if a release uses it as a checksum file', async () => {
-  await writeTo(cache.cachedProviders).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
+  await writeTo(cache.providerStore).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
   await addItem(A, 'sums of b')
   expect(await remove(A)).toBe(0)
   expect(await hasBlob('sums of b')).toBe(true)

@@ -113,7 +113,7 @@ export function createHolds(
   blobs: BlobStore,
   onDeleted = async (_digest: string) => {},
 ): BlobHolds {
-  const isReferenced = (digest: string): boolean => inventory.needs(assertSha256(digest))
+  const isReferenced = (digest: string): boolean => inventory.isReferenced(assertSha256(digest))
   return new BlobHolds({ blobs, isReferenced, onDeleted, log: silentLog() })
 }
 
@@ -131,20 +131,20 @@ export function openStock({
   const removed: string[] = []
   const onRemoved = (name: string): void => void removed.push(name)
   const inventory = new Inventory({ log, onRemoved, ...(journal === undefined ? {} : { journal }) })
-  const cachedProviders = new CachedProviders(records, inventory, log)
+  const providerStore = new CachedProviders(records, inventory, log)
   const blobs = new MemoryBlobStore()
   const holds = createHolds(inventory, blobs)
   const modules = new CachedModules({ records, inventory, holds, log })
-  const itemRecords: ItemRecords[] = [new PackageItems(cachedProviders), new ModuleItems(modules)]
+  const itemRecords: ItemRecords[] = [new PackageItems(providerStore), new ModuleItems(modules)]
   const save = (text: string, content?: string): Promise<void> => {
-    return writeTo(cachedProviders).saveArchive(packageId(text), archiveRecord(text, content))
+    return writeTo(providerStore).saveArchive(packageId(text), archiveRecord(text, content))
   }
   const remove = (text: string): Promise<void> => {
-    return writeTo(cachedProviders).deleteArchive(packageId(text))
+    return writeTo(providerStore).deleteArchive(packageId(text))
   }
   const saveModule = (text: string, content?: string, earlier?: readonly string[]): Promise<void> =>
     withLock(modules, moduleId(text), (version) => version.save(moduleRecord(text, content, earlier)))
-  return { records, blobs, holds, inventory, cachedProviders, modules, itemRecords, removed, save, remove, saveModule }
+  return { records, blobs, holds, inventory, providerStore, modules, itemRecords, removed, save, remove, saveModule }
 }
 
 export async function recordedItems(itemRecords: readonly ItemRecords[]): Promise<CachedItem[]> {
@@ -159,6 +159,6 @@ export function describingKinds(
 ): StockParts['kinds'] {
   return {
     provider: { describe: describePackages.bind(undefined, parts) },
-    module: { describe: describeModules.bind(undefined, { cachedModules: parts.modules, calls: parts }) },
+    module: { describe: describeModules.bind(undefined, { moduleStore: parts.modules, calls: parts }) },
   }
 }

@@ -52,7 +52,7 @@ describe('rows in the list of cached items', () => {
   it('a package row has exactly the fields of the admin API schema', async () => {
     await parts.save(A)
     const release = { ...releaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
-    await writeTo(parts.cachedProviders).saveRelease(packageId(A), release)
+    await writeTo(parts.providerStore).saveRelease(packageId(A), release)
     const page = await packages()
     expect(page).toEqual({
       items: [
@@ -75,7 +75,7 @@ describe('rows in the list of cached items', () => {
     const signer = { keyId: 'A', fingerprint: 'a', userId: 'Acme', signedAt: AT, keyExpired: false, weak: false }
     const digest = digestOf(A)
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
-    await writeTo(parts.cachedProviders).saveArchive(packageId(A), { ...archiveRecord(A), authentication })
+    await writeTo(parts.providerStore).saveArchive(packageId(A), { ...archiveRecord(A), authentication })
     const [row] = (await packages()).items
     expect(row?.authentication).toEqual({ rule: 'signed-checksums', signer })
     expect(row).toMatchObject({ firstSeenAt: AT })
@@ -135,7 +135,7 @@ describe('the list of cached items', () => {
 
   it('omits items that are removed while the page is being built', async () => {
     await parts.save(A)
-    const { records } = parts.cachedProviders
+    const { records } = parts.providerStore
     const read = records.readArchive.bind(records)
     records.readArchive = async (id) => {
       await parts.remove(A)
@@ -149,7 +149,7 @@ describe('the list of cached items', () => {
       for (const platform of ['linux_amd64', 'linux_arm64']) await parts.save(`acme/widget ${version} ${platform}`)
     }
     const reads: string[] = []
-    const { records } = parts.cachedProviders
+    const { records } = parts.providerStore
     const read = records.readRelease.bind(records)
     records.readRelease = (id) => {
       reads.push(id.version)

@@ -16,7 +16,7 @@ test('pinning a git repository waits for a purge that is already removing it', a
     return removal.promise
   }
   const caseResolver = { resolve: async (address: unknown) => address }
-  const parts = { pins, spellings: caseResolver, source: {}, space: { find: async () => ({}) }, updates: { purge } }
+  const parts = { pins, caseResolver, source: {}, space: { find: async () => ({}) }, updates: { purge } }
   const purging = createRepositoryOperations(parts as never).purge(parseRepositoryName(NAME), { forget: false })
   await started.promise
 

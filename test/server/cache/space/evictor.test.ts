@@ -218,16 +218,13 @@ describe('eviction', () => {
     await start()
     const { address, version } = packageId(A)
     await blobs.put(Buffer.from('sums'))
-    await writeTo(cache.cachedProviders).saveRelease({ address, version }, releaseRecord(A, 'sums'))
-    await writeTo(cache.cachedProviders).saveFreeze(
-      { address, version },
-      { format: 1, generation: 1, pinnedAt: 'then' },
-    )
+    await writeTo(cache.providerStore).saveRelease({ address, version }, releaseRecord(A, 'sums'))
+    await writeTo(cache.providerStore).saveFreeze({ address, version }, { format: 1, generation: 1, pinnedAt: 'then' })
     await addItem(A)
     await evictUrgently()
     await evictor.evict({ urgent: false })
     expect(await blobs.read(digestOf('sums'))).toEqual(Buffer.from('sums'))
-    const left = await cache.cachedProviders.find({ address, version })
+    const left = await cache.providerStore.find({ address, version })
     expect([left.archives.size, left.release?.generation, left.frozen?.pinnedAt]).toEqual([0, 1, 'then'])
   })
 
@@ -238,7 +235,7 @@ describe('eviction', () => {
     expect(await evictUrgently()).toMatchObject({ freed: M.length + 'before'.length })
     const { address, version } = moduleId(M)
     expect(await cache.modules.find({ address, version })).toBeUndefined()
-    expect((await cache.modules.recall({ address, version }))?.state.tarDigest).toBe(digestOf(`tar ${M}`))
+    expect((await cache.modules.findIncludingRemoved({ address, version }))?.state.tarDigest).toBe(digestOf(`tar ${M}`))
   })
 
   it('logs an item that cannot be deleted, and evicts the next one', async () => {
@@ -282,7 +279,7 @@ describe('orphaned blobs', () => {
     for (const content of ['coming', 'read', 'sums']) await blobs.put(Buffer.from(content))
     await using _hold = await cache.holds.hold(digestOf('coming'), 'recording')
     await using open = await blobs.open(digestOf('read'))
-    await writeTo(cache.cachedProviders).saveRelease(packageId(A), releaseRecord(A, 'sums'))
+    await writeTo(cache.providerStore).saveRelease(packageId(A), releaseRecord(A, 'sums'))
     expect(await evictor.evict({ urgent: false })).toMatchObject({ freed: 0 })
     for (const content of ['coming', 'read', 'sums']) expect(await blobs.stat(digestOf(content))).toBeDefined()
     expect(open?.size).toBe(4)

@@ -10,7 +10,7 @@ interface Download {
   /** Blocks. */
   readonly blocks: number
   /** The size of each chunk, in blocks. */
-  readonly piece: number
+  readonly chunkBlocks: number
   readonly sized: boolean
   /** The download fails after this fraction. */
   readonly failsAt: number | undefined
@@ -20,7 +20,7 @@ interface Download {
 
 const download: fc.Arbitrary<Download> = fc.record({
   blocks: fc.integer({ min: 1, max: 500 }),
-  piece: fc.integer({ min: 1, max: 60 }),
+  chunkBlocks: fc.integer({ min: 1, max: 60 }),
   sized: fc.boolean(),
   failsAt: fc.option(fc.double({ min: 0, max: 1, noNaN: true }), { nil: undefined, freq: 4 }),
   readFor: fc.nat(20),
@@ -32,7 +32,7 @@ class World {
   /** The most that was reserved and stored at any time. */
   peak = 0
   readonly stored: { bytes: number; readUntil: number }[] = []
-  turn = 0
+  tick = 0
   readonly shutdown = new AbortController()
   readonly ledger: SpaceLedger
 
@@ -43,9 +43,9 @@ class World {
       shutdown: this.shutdown.signal,
       onFailure: (error) => expect.fail(String(error)),
     })
-    this.ledger.evictBy(async () => {
-      await this.pass()
-      const index = this.stored.findIndex(({ readUntil }) => readUntil <= this.turn)
+    this.ledger.setEvictor(async () => {
+      await this.nextTick()
+      const index = this.stored.findIndex(({ readUntil }) => readUntil <= this.tick)
       const [gone] = index === -1 ? [] : this.stored.splice(index, 1)
       if (gone !== undefined) this.#add(-gone.bytes)
       return { freed: gone?.bytes ?? 0, mayFreeMore: this.stored.length > 0, pinned: 0 }
@@ -57,21 +57,21 @@ class World {
   /** Keeps time moving, so that readers finish and the ledger notices. */
   async #runClock(): Promise<void> {
     while (!this.shutdown.signal.aborted) {
-      await this.pass()
-      this.ledger.poke()
+      await this.nextTick()
+      this.ledger.reevaluate()
     }
   }
 
-  async pass(): Promise<void> {
-    this.turn += 1
+  async nextTick(): Promise<void> {
+    this.tick += 1
     await new Promise((resolve) => setImmediate(resolve))
     this.peak = Math.max(this.peak, this.used + this.ledger.reserved)
   }
 
-  keep(reservation: SpaceReservation, bytes: number, readFor: number): void {
+  commit(reservation: SpaceReservation, bytes: number, readFor: number): void {
     reservation[Symbol.dispose]()
     this.#add(bytes)
-    this.stored.push({ bytes, readUntil: this.turn + readFor })
+    this.stored.push({ bytes, readUntil: this.tick + readFor })
     this.peak = Math.max(this.peak, this.used + this.ledger.reserved)
   }
 
@@ -81,19 +81,22 @@ class World {
   }
 }
 
-async function run(world: World, { blocks, piece, sized, failsAt, readFor }: Download): Promise<'stored' | 'failed'> {
+async function run(
+  world: World,
+  { blocks, chunkBlocks, sized, failsAt, readFor }: Download,
+): Promise<'stored' | 'failed'> {
   const total = blocks * BLOCK
   using reservation = await world.ledger.reserve()
   if (sized) await reservation.expect(total)
   for (let size = 0; size < total; ) {
     if (failsAt !== undefined && size >= failsAt * total) return 'failed'
-    size = Math.min(total, size + piece * BLOCK)
-    await reservation.cover(size)
+    size = Math.min(total, size + chunkBlocks * BLOCK)
+    await reservation.growTo(size)
     expect(reservation.bytes).toBeGreaterThanOrEqual(size)
-    await world.pass()
+    await world.nextTick()
     reservation.wrote(size)
   }
-  world.keep(reservation, total, readFor)
+  world.commit(reservation, total, readFor)
   return 'stored'
 }
 

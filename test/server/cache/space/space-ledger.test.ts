@@ -27,7 +27,7 @@ class FakeDisk {
       shutdown: this.shutdown.signal,
       onFailure: (error) => expect.fail(String(error)),
     })
-    this.ledger.evictBy(async ({ urgent }) => {
+    this.ledger.setEvictor(async ({ urgent }) => {
       this.evictions.push(urgent)
       const freed = this.evictable.shift()
       if (freed === undefined) return { ...NOTHING, mayFreeMore: this.busy, pinned: this.pinned }
@@ -74,7 +74,7 @@ describe('disk space reservations', () => {
     const reservation = await ledger.reserve()
     const steps = [reservation.bytes]
     for (let size = reservation.bytes + 1; size < 60 * MB; size = reservation.bytes + 1) {
-      await reservation.cover(size)
+      await reservation.growTo(size)
       steps.push(reservation.bytes)
     }
     expect(steps.map((bytes) => bytes / MB)).toEqual([0.25, 0.5, 1, 2, 4, 8, 16, 24, 32, 40, 48, 56, 64])
@@ -84,16 +84,16 @@ describe('disk space reservations', () => {
 
     const sized = await ledger.reserve()
     await sized.expect(9 * MB + 1)
-    await sized.cover(9 * MB)
+    await sized.growTo(9 * MB)
     expect(sized.bytes).toBe(9 * MB)
-    await sized.cover(9 * MB + 1)
+    await sized.growTo(9 * MB + 1)
     expect(sized.bytes).toBe(9 * MB + 4_096)
   })
 
   it('without disk limits, a reservation is counted but never waits', async () => {
     const disk = new FakeDisk({}, { measured: false })
     const reservation = await disk.ledger.reserve()
-    await reservation.cover(500 * MB)
+    await reservation.growTo(500 * MB)
     expect(disk.ledger.reserved).toBe(500 * MB)
     expect(disk.ledger.used).toBeUndefined()
   })
@@ -103,7 +103,7 @@ describe('disk space reservations', () => {
     disk.store(100 * MB)
     disk.evictable = Array.from({ length: 100 }, () => MB)
     const reservation = await disk.ledger.reserve()
-    await reservation.cover(3 * MB)
+    await reservation.growTo(3 * MB)
     expect(disk.evictions.filter((urgent) => urgent).length).toBeLessThanOrEqual(5)
     reservation[Symbol.dispose]()
     // The rest is evicted in the background.
@@ -140,8 +140,8 @@ describe('disk space reservations', () => {
     expect(error.message).toMatch(/larger|more than everything/)
     expect(error.message).toContain('archives.maxSize is 10.5 MB')
     expect(disk.evictions).toEqual([])
-    await reservation.cover(10 * MB)
-    expect(await failureOf(reservation.cover(10 * MB + 1))).toMatchObject({ code: 'STORAGE_FULL' })
+    await reservation.growTo(10 * MB)
+    expect(await failureOf(reservation.growTo(10 * MB + 1))).toMatchObject({ code: 'STORAGE_FULL' })
   })
 })
 
@@ -152,7 +152,7 @@ describe('reservations in a full cache', () => {
     disk.evictable = [3 * MB, 3 * MB, 3 * MB, 3 * MB]
     const reservation = await disk.ledger.reserve()
     await reservation.expect(12 * MB)
-    await reservation.cover(12 * MB)
+    await reservation.growTo(12 * MB)
     expect(disk.used + disk.ledger.reserved).toBeLessThanOrEqual(100 * MB)
     expect(disk.evictions.filter((urgent) => urgent)).toHaveLength(2)
   })
@@ -162,9 +162,9 @@ describe('reservations in a full cache', () => {
     disk.store(90 * MB)
     const reservation = await disk.ledger.reserve()
     await reservation.expect(10 * MB)
-    await reservation.cover(9 * MB)
+    await reservation.growTo(9 * MB)
     disk.evictable = [3 * MB]
-    await reservation.cover(9 * MB + 1)
+    await reservation.growTo(9 * MB + 1)
     expect(disk.evictions).toContain(true)
     expect(disk.used + disk.ledger.reserved).toBeLessThanOrEqual(99 * MB)
   })
@@ -174,7 +174,11 @@ describe('reservations in a full cache', () => {
     const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
     disk.busy = true
     disk.store(101 * MB)
-    const requests = [trackState(newer.cover(3 * MB)), trackState(old.cover(3 * MB)), trackState(disk.ledger.reserve())]
+    const requests = [
+      trackState(newer.growTo(3 * MB)),
+      trackState(old.growTo(3 * MB)),
+      trackState(disk.ledger.reserve()),
+    ]
     await settle()
     expect(requests.map(({ state }) => state)).toEqual(['waits', 'waits', 'waits'])
     disk.store(-4 * MB)
@@ -185,15 +189,15 @@ describe('reservations in a full cache', () => {
   it('if nothing can be evicted, only one reservation at a time may exceed maxSize', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB + 200_000 })
     const reservations = await Promise.all(Array.from({ length: 5 }, () => disk.ledger.reserve()))
-    for (const reservation of reservations) await reservation.cover(2 * MB)
+    for (const reservation of reservations) await reservation.growTo(2 * MB)
     const [first, second, ...others] = reservations
     expect(disk.ledger.reserved).toBe(10 * MB)
     await first?.expect(6 * MB)
-    await first?.cover(4 * MB)
-    const waiting = trackState(second?.cover(4 * MB) ?? Promise.reject())
+    await first?.growTo(4 * MB)
+    const waiting = trackState(second?.growTo(4 * MB) ?? Promise.reject())
     await settle()
     expect(waiting.state).toBe('waits')
-    await first?.cover(6 * MB)
+    await first?.growTo(6 * MB)
     expect(disk.ledger.reserved).toBe(14 * MB)
     if (first !== undefined) disk.commit(first)
     await settle()
@@ -207,12 +211,12 @@ describe('reservations in a full cache', () => {
   it('the reservation that exceeds maxSize keeps growing while an older one waits', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
-    await old.cover(5 * MB)
-    await newer.cover(5 * MB)
-    await newer.cover(6 * MB)
-    const waiting = trackState(old.cover(7 * MB))
+    await old.growTo(5 * MB)
+    await newer.growTo(5 * MB)
+    await newer.growTo(6 * MB)
+    const waiting = trackState(old.growTo(7 * MB))
     await settle()
-    await newer.cover(8 * MB)
+    await newer.growTo(8 * MB)
     expect(waiting.state).toBe('waits')
     newer[Symbol.dispose]()
     await settle()
@@ -222,15 +226,15 @@ describe('reservations in a full cache', () => {
   it('the reservation that exceeds maxSize keeps its priority when an older one joins the queue', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     const [old, newer] = [await disk.ledger.reserve(), await disk.ledger.reserve()]
-    await old.cover(5 * MB)
+    await old.growTo(5 * MB)
     // This exceeds the limit for archives.
-    await newer.cover(5 * MB)
+    await newer.growTo(5 * MB)
     disk.busy = true
-    const requests = [trackState(newer.cover(6 * MB)), trackState(old.cover(7 * MB))]
+    const requests = [trackState(newer.growTo(6 * MB)), trackState(old.growTo(7 * MB))]
     await settle()
     expect(requests.map(({ state }) => state)).toEqual(['granted', 'waits'])
     await vi.advanceTimersByTimeAsync(10_000)
-    await newer.cover(8 * MB)
+    await newer.growTo(8 * MB)
     expect(requests[1]?.state).toBe('waits')
     newer[Symbol.dispose]()
     await settle()
@@ -332,7 +336,7 @@ describe('background eviction', () => {
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.store(90 * MB)
     const reservation = await disk.ledger.reserve()
-    await reservation.cover(6 * MB)
+    await reservation.growTo(6 * MB)
     await settle()
     expect(disk.used).toBeLessThanOrEqual(84 * MB)
   })
@@ -344,14 +348,14 @@ describe('minFree', () => {
     disk.free = 103 * MB
     disk.evictable = [MB, MB, MB, MB, MB]
     const reservation = await disk.ledger.reserve()
-    await reservation.cover(4 * MB)
+    await reservation.growTo(4 * MB)
     expect(disk.free - reservation.bytes).toBeGreaterThanOrEqual(100 * MB)
     // Written bytes have left the disk's free space, and must not count twice.
     disk.free -= 4 * MB
     reservation.wrote(4 * MB)
     const before = disk.evictions.filter((urgent) => urgent).length
     disk.free += 10 * MB
-    await reservation.cover(8 * MB)
+    await reservation.growTo(8 * MB)
     expect(disk.evictions.filter((urgent) => urgent)).toHaveLength(before)
   })
 
@@ -373,7 +377,7 @@ describe('minFree', () => {
     disk.store(50 * MB)
     disk.evictable = Array.from({ length: 50 }, () => MB)
     disk.free = 103 * MB
-    await disk.ledger.look()
+    await disk.ledger.checkDisk()
     await settle()
     expect(disk.free).toBe(110 * MB)
   })
@@ -412,7 +416,7 @@ describe('space that was evicted for a request', () => {
     disk.store(limit - 2 * step)
     await settle()
     const eviction = Promise.withResolvers<void>()
-    disk.ledger.evictBy(async ({ urgent }) => {
+    disk.ledger.setEvictor(async ({ urgent }) => {
       if (!urgent || disk.used < limit - 2 * step) return NOTHING
       await eviction.promise
       disk.store(-step)
@@ -421,7 +425,7 @@ describe('space that was evicted for a request', () => {
     const newer = trackState(disk.ledger.reserve())
     await settle()
     // One takes the evicted space, and the other becomes the one reservation that may exceed the limit.
-    const growing = older.map((reservation) => trackState(reservation.cover(2 * step)))
+    const growing = older.map((reservation) => trackState(reservation.growTo(2 * step)))
     eviction.resolve()
     await settle()
     expect([...growing, newer].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
@@ -442,9 +446,9 @@ describe('spare space', () => {
   it('a deleted blob that is still being read counts as free space, so nothing else is evicted', async () => {
     const disk = new FakeDisk({ minFree: 865 * MB })
     const evict = vi.fn(async () => NOTHING)
-    disk.ledger.evictBy(evict, { almostFree: 150 * MB, evict: async () => 0 })
+    disk.ledger.setEvictor(evict, { almostFree: 150 * MB, evict: async () => 0 })
     disk.store(150 * MB)
-    await disk.ledger.look()
+    await disk.ledger.checkDisk()
     using _reservation = await disk.ledger.reserve()
     await settle()
     expect(evict).not.toHaveBeenCalled()

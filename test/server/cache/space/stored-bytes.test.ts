@@ -50,7 +50,7 @@ it('the tracked size equals real disk usage after blobs are stored, quarantined 
   const digests = await Promise.all(bytes.map((each) => storeBlob(store, each)))
   await Promise.all(bytes.map((each) => store.put(each)))
   expect(store.stored.sum).toMatchObject({ blobs: 6, size: 5_000 + 2_308_193, diskBytes: measureWithFind() })
-  await Promise.all([store.delete(digests[3] ?? ''), store.delete(digests[3] ?? ''), store.setAside(before.digest)])
+  await Promise.all([store.delete(digests[3] ?? ''), store.delete(digests[3] ?? ''), store.quarantine(before.digest)])
   await store.delete('0'.repeat(64))
   expect(store.stored.sum).toMatchObject({ blobs: 4, diskBytes: measureWithFind() })
 })
@@ -109,7 +109,7 @@ it('the disk usage from the last run is kept up to date until it is measured aga
   const before = first.stored.diskBytes ?? 0
   const second = createStore()
   expect(second.stored.diskBytes).toBeUndefined()
-  second.stored.remember(before)
+  second.stored.setEstimate(before)
   await storeBlob(second, randomBytes(70_000))
   expect(second.stored.diskBytes).toBe(measureWithFind())
   expect(second.stored.isMeasured).toBe(false)

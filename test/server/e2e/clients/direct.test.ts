@@ -181,7 +181,7 @@ describe('a misconfigured base URL', () => {
     `/v1/providers/${HOST}/index.json`,
     `/v1/providers/${HOST}/acme/widget/index.json`,
   ])('%s returns a 404 that shows the correct base URL', async (path) => {
-    const response = await mirror.ask(path)
+    const response = await mirror.request(path)
     expect(response.status).toBe(404)
     expect(response.headers['content-type']).toBe('application/json')
     expect(response.json()).toMatchObject({
@@ -197,7 +197,7 @@ describe('a misconfigured base URL', () => {
     '/v1/providers/acme/widget/1.0.0/download/linux/amd64',
     `/providers/${HOST}/acme/widget/versions`,
   ])("the misplaced registry request %s returns a 404 that shows the registry's base URL", async (path) => {
-    const response = await mirror.ask(path)
+    const response = await mirror.request(path)
     expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
     expect(response.json().base_url).toBe(`${mirror.url}v1/providers/REGISTRY/`)
     expect(response.json().error).toContain('host "REGISTRY" { services = { "providers.v1" = ')

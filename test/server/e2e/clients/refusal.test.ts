@@ -34,7 +34,7 @@ test('a rejected archive returns 422 to OpenTofu, which then does not retry, and
       ['Terraform/1.15.5', 502],
       ['Go-http-client/1.1', 502],
     ] as const) {
-      const response = await mirror.ask(path, { headers: { 'user-agent': userAgent } })
+      const response = await mirror.request(path, { headers: { 'user-agent': userAgent } })
       expect([response.status, response.json().code]).toEqual([status, 'SIGNATURE_INVALID'])
     }
   }

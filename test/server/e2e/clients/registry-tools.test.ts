@@ -35,7 +35,7 @@ beforeAll(async () => {
 afterAll(() => opened.disposeAsync())
 
 function requestByOtherName(path: string): Promise<Answer> {
-  return mirror.ask(path, { headers: { host: OTHER_NAME } })
+  return mirror.request(path, { headers: { host: OTHER_NAME } })
 }
 
 describe('service discovery', () => {
@@ -58,16 +58,16 @@ describe('service discovery', () => {
         'providers.v1': `${root}v1/providers/${host}/`,
       })
       for (const userAgent of CLIENTS) {
-        const response = await mirror.ask(path, { headers: { 'user-agent': userAgent } })
+        const response = await mirror.request(path, { headers: { 'user-agent': userAgent } })
         expect(response.json()).toEqual(services(up))
       }
-      expect((await mirror.ask(path)).json()).toEqual(services(publicUrl))
+      expect((await mirror.request(path)).json()).toEqual(services(publicUrl))
       expect((await requestByOtherName(path)).json()).toEqual(services('/'))
     },
   )
 
   test('service discovery returns 400 for an origin that is not a host name', async () => {
-    expect((await mirror.ask('/127.0.0.1/.well-known/terraform.json')).status).toBe(400)
+    expect((await mirror.request('/127.0.0.1/.well-known/terraform.json')).status).toBe(400)
   })
 })
 
@@ -84,7 +84,7 @@ test('a trusted proxy that rewrites Host can pass the public host in Forwarded o
   const { host, hostname } = new URL(publicUrl)
   const isAbsolute = async (forwarded: Record<string, string>) => {
     const path = `/v1/providers/${HOST}/${PROVIDER}/1.0.0/download/linux/amd64`
-    const response = await behind.ask(path, { headers: { host: OTHER_NAME, ...forwarded } })
+    const response = await behind.request(path, { headers: { host: OTHER_NAME, ...forwarded } })
     return response.json().download_url.startsWith(publicUrl)
   }
   for (const name of [host, hostname, `${host}, inner.example`])
@@ -100,18 +100,18 @@ describe('links in responses', () => {
   const location = `/v1/modules/${HOST}/${MODULE}/1.0.0/download`
 
   test('provider download links are absolute for the public host name, and relative for any other', async () => {
-    const absolute = (await mirror.ask(metadataPath)).json()
+    const absolute = (await mirror.request(metadataPath)).json()
     const relative = (await requestByOtherName(metadataPath)).json()
     for (const key of ['download_url', 'shasums_url', 'shasums_signature_url']) {
       const path = follow(metadataPath, relative[key])
       expect(relative[key]).toMatch(/^\.\.\//)
       expect(absolute[key]).toBe(`${publicUrl}${path.slice(1)}`)
-      expect((await mirror.ask(path)).status).toBe(200)
+      expect((await mirror.request(path)).status).toBe(200)
     }
   })
 
   test('module download links are absolute for the public host name, and relative for any other', async () => {
-    const absolute = (await mirror.ask(location)).headers['x-terraform-get']
+    const absolute = (await mirror.request(location)).headers['x-terraform-get']
     const relative = String((await requestByOtherName(location)).headers['x-terraform-get'])
     expect(relative).toMatch(/^\.\/archives\/[0-9a-f]{64}\/module\.tar\.gz\?checksum=sha256:[0-9a-f]{64}$/)
     expect(absolute).toBe(new URL(relative, new URL(location.slice(1), publicUrl)).href)
@@ -140,11 +140,11 @@ describe('a registry path without an origin', () => {
     const path = `/v1/providers/${PROVIDER}/1.0.0/download/linux/amd64`
     const { download_url, shasums_url, shasums_signature_url } = (await requestByOtherName(path)).json()
     for (const link of [download_url, shasums_url, shasums_signature_url]) {
-      expect((await mirror.ask(follow(path, link))).status).toBe(200)
+      expect((await mirror.request(follow(path, link))).status).toBe(200)
     }
     const endpoint = `/v1/modules/${MODULE}/1.0.0/download`
     const [archive = ''] = String((await requestByOtherName(endpoint)).headers['x-terraform-get']).split('?')
-    expect((await mirror.ask(follow(endpoint, archive))).status).toBe(200)
+    expect((await mirror.request(follow(endpoint, archive))).status).toBe(200)
   })
 })
 
@@ -153,7 +153,7 @@ describe('informational metadata', () => {
     const source = 'https://me:secret@git.example.test/acme/net?token=secret'
     const modules = [{ source, versions: [{ version: '1.0.0' }] }]
     origin.page(HOST, '/v1/modules/acme/sourced/aws/versions', jsonReply(200, { modules }))
-    const response = await mirror.ask(`/v1/modules/${HOST}/acme/sourced/aws/versions`)
+    const response = await mirror.request(`/v1/modules/${HOST}/acme/sourced/aws/versions`)
     expect(response.json()).toEqual({
       modules: [{ source: 'https://git.example.test/acme/net', versions: [{ version: '1.0.0' }] }],
     })
@@ -162,11 +162,11 @@ describe('informational metadata', () => {
   test('version details come from the origin, and are served stale while the origin fails', async () => {
     const details = { id: 'acme/widget/1.0.0', source: 'https://git.example.test/acme/widget', docs: [{ id: 1 }] }
     origin.page(HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(200, details))
-    const request = () => mirror.ask(`/v1/providers/${HOST}/acme/widget/1.0.0`)
+    const request = () => mirror.request(`/v1/providers/${HOST}/acme/widget/1.0.0`)
     const first = await request()
     expect([first.status, first.json()]).toEqual([200, details])
     expect((await request()).headers['terramirror-cache']).toBe('hit')
-    expect((await mirror.ask('/v1/providers/acme/widget/1.0.0')).json()).toEqual(details)
+    expect((await mirror.request('/v1/providers/acme/widget/1.0.0')).json()).toEqual(details)
 
     clock.advance(301_000)
     origin.page(HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(500, {}))
@@ -176,7 +176,7 @@ describe('informational metadata', () => {
 
   test('version details return 404 if the origin does not provide them', async () => {
     await origin.publish({ provider: 'acme/plain', version: '1.0.0' })
-    const response = await mirror.ask(`/v1/providers/${HOST}/acme/plain/1.0.0`)
+    const response = await mirror.request(`/v1/providers/${HOST}/acme/plain/1.0.0`)
     expect([response.status, response.json().code]).toEqual([404, 'VERSION_NOT_FOUND'])
   })
 })

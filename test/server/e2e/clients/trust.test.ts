@@ -40,7 +40,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using parent = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
-    await using mirror = await spawnMirror({ origin, folder: join(parent.path, "it's $HOME `here`") })
+    await using mirror = await spawnMirror({ origin, directory: join(parent.path, "it's $HOME `here`") })
     await using terraform = await createWorkspace({ providers: requireWidget(), cliConfig: '' })
 
     const run = await paste(extractSnippet(mirror.stdout), terraform.dir)
@@ -119,7 +119,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
         expect(run.code, run.output).toBe(0)
         expect(await terraform.installed()).toEqual([`${HOST}/acme/widget/${version}/${CURRENT_PLATFORM}`])
       }
-      expect(proxy.strays).toEqual([])
+      expect(proxy.unmatchedPaths).toEqual([])
     },
   )
 
@@ -132,7 +132,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await writeCertificate(directory.path, before)
     await using mirror = await startMirror({
       origin,
-      folder: directory.path,
+      directory: directory.path,
       caPem: before.caPem,
       config: { listen: { port: 0, tls: { certFile: './server.pem', keyFile: './server-key.pem' } } },
     })

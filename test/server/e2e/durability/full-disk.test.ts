@@ -44,8 +44,8 @@ function assertFull(response: Answer): void {
 }
 
 async function assertServesTheRest(mirror: TestMirror): Promise<void> {
-  expect((await mirror.ask('/readyz')).status).toBe(200)
-  expect((await mirror.ask('/healthz')).status).toBe(200)
+  expect((await mirror.request('/readyz')).status).toBe(200)
+  expect((await mirror.request('/healthz')).status).toBe(200)
   assertRight(await askArchive(mirror), cached)
   await expect.poll(() => readdir(join(mirror.dataDir, 'tmp'))).toEqual([])
 }
@@ -121,7 +121,7 @@ describe.skipIf(probe === undefined)('a data directory on a real 3 MB disk', () 
     }
     expect((await mirror.version(NEW_PROVIDER, '3.0.0')).status).toBe(200)
     assertRight(await askArchive(mirror), cached)
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
     const fitting = await mirror.archive(NEW_PROVIDER, '3.1.0', PLATFORM)
     expect(sha256(fitting.body)).toBe(small.package(PLATFORM).sha256)
 
@@ -143,7 +143,7 @@ describe.skipIf(probe === undefined)('a data directory on a real 3 MB disk', () 
       expect((await mirror.index(NEW_PROVIDER)).status).toBe(200)
       assertFull(await mirror.archive(NEW_PROVIDER, '4.0.0', PLATFORM))
       assertRight(await askArchive(mirror), cached)
-      expect((await mirror.ask('/readyz')).status).toBe(200)
+      expect((await mirror.request('/readyz')).status).toBe(200)
       await expect.poll(() => readdir(join(dataDir, 'tmp'))).toEqual([])
     }
     await assertStillServes()
@@ -159,7 +159,7 @@ describe.skipIf(probe === undefined)('a data directory on a real 3 MB disk', () 
     await writeFile(join(dataDir, 'filler'), Buffer.alloc(4_000_000)).catch(() => undefined)
     await mirror.restart()
     assertRight(await askArchive(mirror), cached)
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
   })
 })
 
@@ -173,7 +173,7 @@ describe.skipIf(probe === undefined)('archives.minFree on a real disk', () => {
     await mkdir(pins, { recursive: true })
     const items = [`${origin.hosts[0]}/${PROVIDER} ${VERSION}`]
     await writeFile(join(pins, 'ci.json'), JSON.stringify({ format: 1, updatedAt: new Date().toISOString(), items }))
-    const mirror = await startWarmMirror({ origin, folder: directory.path, config }, cached)
+    const mirror = await startWarmMirror({ origin, directory: directory.path, config }, cached)
     const close = mirror[Symbol.asyncDispose].bind(mirror)
     mirror[Symbol.asyncDispose] = async () => {
       await close()
@@ -226,7 +226,7 @@ describe.skipIf(probe === undefined)('archives.minFree on a real disk', () => {
     const rejected = await mirror.archive(NEW_PROVIDER, '6.0.0', PLATFORM)
     assertFull(rejected)
     expect(rejected.json().error).toMatch(/archives\.minFree is 2 MB, and the disk has .* free.* are pinned/)
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
     await expect.poll(() => readdir(join(dataDir, 'tmp'))).toEqual([])
     await rm(filler)
     const response = await mirror.archive(NEW_PROVIDER, '6.0.0', PLATFORM)

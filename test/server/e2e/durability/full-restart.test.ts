@@ -72,11 +72,11 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
     { signal = 'SIGTERM', config = {} }: { signal?: NodeJS.Signals; config?: Record<string, unknown> },
     before: () => Promise<void> = async () => undefined,
   ): Promise<SpawnedMirror> {
-    const mirror = await spawnMirror({ origin, folder: directory })
+    const mirror = await spawnMirror({ origin, directory })
     assertRight(await askArchive(mirror), cached)
     await stop(mirror, signal)
     await before()
-    await prepareFolder({ origin, folder: directory, config })
+    await prepareFolder({ origin, directory, config })
     await fill(directory)
     await mirror.start()
     return mirror
@@ -101,7 +101,7 @@ describe.skipIf(probe === undefined)('a mirror that starts on a completely full 
       await using mirror = await startOnFullDisk(directory, { signal })
       for (let restart = 0; restart < 2; restart += 1) {
         assertRight(await askArchive(mirror), cached)
-        expect((await mirror.ask('/readyz')).status).toBe(200)
+        expect((await mirror.request('/readyz')).status).toBe(200)
         await fill(directory)
         await stop(mirror, signal)
         await fill(directory)

@@ -117,7 +117,7 @@ test('the mirror keeps serving when the clock jumps back or forward by years', a
     expect((await mirror.index(PROVIDER)).json()).toEqual({ versions: { [VERSION]: {} } })
     await assertListed(mirror, archive)
     assertRight(await askArchive(mirror), archive)
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
   }
   for (const jump of [-YEAR_MS, 2 * YEAR_MS, -3 * YEAR_MS, HOUR_MS]) {
     now += jump

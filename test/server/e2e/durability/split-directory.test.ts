@@ -32,17 +32,17 @@ async function mountSeparately(part: string, context: TestContext) {
     prefers('permission to mount a directory', false)
     context.skip()
   }
-  return { folder: directory, path, [Symbol.asyncDispose]: () => opened.disposeAsync() }
+  return { directory, path, [Symbol.asyncDispose]: () => opened.disposeAsync() }
 }
 
 test.for(['blobs', 'records', 'git', 'quarantine', 'state/records'])(
   'with %s on another mount, the mirror starts, and the log and doctor name the cause',
   async (part, context) => {
     await using split = await mountSeparately(part, context)
-    await using mirror = await startMirror({ ...testbed.options(), folder: split.folder })
+    await using mirror = await startMirror({ ...testbed.options(), directory: split.directory })
     const cause = `${split.path} is on another file system or mount than`
     expect(mirror.logText).toContain(cause)
-    const { stdout } = await runCommand(['doctor', '--offline', '--config', join(split.folder, 'config.yaml')])
+    const { stdout } = await runCommand(['doctor', '--offline', '--config', join(split.directory, 'config.yaml')])
     expect(stdout).toContain(`warning  folders: ${cause}`)
     if (part === 'git') await expect(testbed.clone(mirror, 'net')).rejects.toThrow()
     else if (part === 'blobs' || part === 'records') expect((await askArchive(mirror)).status).toBe(500)
@@ -53,8 +53,8 @@ test.for(['blobs', 'records', 'git', 'quarantine', 'state/records'])(
 
 test('a first start with tmp on another mount fails with the cause', async (context) => {
   await using split = await mountSeparately('tmp', context)
-  await expect(startMirror({ ...testbed.options(), folder: split.folder })).rejects.toThrow(
-    `${split.path} and ${split.folder}/data are on different file systems`,
+  await expect(startMirror({ ...testbed.options(), directory: split.directory })).rejects.toThrow(
+    `${split.path} and ${split.directory}/data are on different file systems`,
   )
 })
 
@@ -62,7 +62,7 @@ test.for(['state', 'trust', '.'])(
   "the mirror works with the data directory's %s on a separate mount",
   async (part, context) => {
     await using split = await mountSeparately(part, context)
-    await using mirror = await startMirror({ ...testbed.options(), folder: split.folder })
+    await using mirror = await startMirror({ ...testbed.options(), directory: split.directory })
     expect((await askArchive(mirror)).status).toBe(200)
     expect(await findSplit(mirror.dataDir)).toBeUndefined()
     expect(mirror.logText).not.toContain('EXDEV')

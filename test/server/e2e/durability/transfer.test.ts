@@ -93,7 +93,7 @@ describe('a transient download failure', () => {
       expect(response.status).toBe(200)
       expect(response.headers['content-length']).toBe(String(body.size))
       expect(sha256(response.body)).toBe(digest)
-      expect(faults.map(({ struck }) => struck)).toEqual(behaviors.map(() => 1))
+      expect(faults.map(({ hitCount }) => hitCount)).toEqual(behaviors.map(() => 1))
       await assertNothingUnfinished(mirror)
       await origin.stop()
       expect(sha256((await mirror.archive(provider, VERSION, PLATFORM)).body)).toBe(digest)

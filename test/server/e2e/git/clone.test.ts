@@ -34,8 +34,8 @@ beforeAll(async () => {
   if (!ready) return
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
-  net = opened.use(await GitRepository.make())
-  clients = opened.use(await SourceFolder.make())
+  net = opened.use(await GitRepository.create())
+  clients = opened.use(await SourceFolder.create())
   first = await net.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
   // The mirror alone knows the login.
   origin.serveGit('acme/net', { path: net.path, login: LOGIN })
@@ -102,7 +102,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a moved release tag is served only after an operator accepts it', async () => {
-    await using moved = await GitRepository.make()
+    await using moved = await GitRepository.create()
     const before = await moved.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/moved', { path: moved.path })
     await clone('acme/moved')
@@ -143,10 +143,10 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('the mirror rejects git pushes and requests for raw repository files', async () => {
     const path = `/git/${HOST}/git/acme/net.git`
-    expect((await mirror.ask(`${path}/info/refs?service=git-receive-pack`)).status).toBe(405)
-    expect((await mirror.ask(`${path}/info/refs`)).status).toBe(405)
-    expect((await mirror.ask(`${path}/git-receive-pack`, { method: 'POST' })).status).toBe(405)
-    expect((await mirror.ask(`${path}/config`)).status).toBe(404)
+    expect((await mirror.request(`${path}/info/refs?service=git-receive-pack`)).status).toBe(405)
+    expect((await mirror.request(`${path}/info/refs`)).status).toBe(405)
+    expect((await mirror.request(`${path}/git-receive-pack`, { method: 'POST' })).status).toBe(405)
+    expect((await mirror.request(`${path}/config`)).status).toBe(404)
   })
 
   test('Terraform installs a module whose source is a git URL', async (context) => {
@@ -191,7 +191,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a failed fetch leaves no temporary or lock files in a cached repository', async () => {
-    await using busy = await GitRepository.make()
+    await using busy = await GitRepository.create()
     await busy.commit({ 'main.tf': '# one\n' })
     origin.serveGit('acme/busy', { path: busy.path })
     await clone('acme/busy')
@@ -205,7 +205,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
       // The first POST lists the refs.
       using torn = origin.fault({ kind: 'git', method: 'POST', after: 1 }, { torn: 0.5 })
       expect(await clone('acme/busy')).toBe('# one\n')
-      expect(torn.struck).toBe(1)
+      expect(torn.hitCount).toBe(1)
     }
     expect((await readdir(copy, { recursive: true })).filter((name) => /tmp_|\.lock$/.test(name))).toEqual([])
     clock.advance(11_000)
@@ -213,7 +213,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
   })
 
   test('a damaged cached repository is repaired by the second clone attempt at the latest', async () => {
-    await using damaged = await GitRepository.make()
+    await using damaged = await GitRepository.create()
     await damaged.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
     origin.serveGit('acme/damaged', { path: damaged.path })
     await clone('acme/damaged')
@@ -240,7 +240,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('a damaged pack that only clients would notice is repaired soon after a restart', async () => {
     await using restarted = await spawnMirror({ origin, config: settings() })
-    await using rotten = await GitRepository.make()
+    await using rotten = await GitRepository.create()
     await rotten.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
     origin.serveGit('acme/rotten', { path: rotten.path })
     await clone('acme/rotten', { of: restarted })
@@ -260,14 +260,14 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('a repository that is too large or has dangerous files is rejected and leaves no files', async () => {
     await using strict = await start({ archives: { maxArchiveSize: '20kB' } })
-    await using large = await GitRepository.make()
+    await using large = await GitRepository.create()
     await large.commit({ 'main.tf': randomBytes(100_000).toString('hex') })
     origin.serveGit('acme/large', { path: large.path })
     await expect(clone('acme/large', { of: strict })).rejects.toThrow(/more than the limit of 20000 bytes/)
-    await using evil = await GitRepository.make()
+    await using evil = await GitRepository.create()
     await evil.commit({ 'main.tf': '# evil\n' })
-    await evil.folder.write({ entries: `100644 blob ${evil.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
-    const tree = evil.folder.run('sh', '-c', 'git mktree < entries').toString().trim()
+    await evil.directory.write({ entries: `100644 blob ${evil.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
+    const tree = evil.directory.run('sh', '-c', 'git mktree < entries').toString().trim()
     evil.git('update-ref', 'refs/heads/main', evil.git('commit-tree', '-m', 'evil', tree))
     origin.serveGit('acme/evil', { path: evil.path })
     await expect(clone('acme/evil', { of: strict })).rejects.toThrow(/hasDotgit/)
@@ -279,7 +279,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
     // A running clone counts with its temporary files, if it lasts long enough to be measured. So the last two must fit
     // with plenty of room. On the disk, each takes a fifth more than this.
     for (const [name, bytes] of Object.entries({ one: 4_000_000, two: 1_000, three: 1_000_000 })) {
-      await using repository = await GitRepository.make()
+      await using repository = await GitRepository.create()
       await repository.commit({ 'main.tf': `# ${name}\n`, large: randomBytes(bytes).toString('latin1') })
       origin.serveGit(`acme/${name}`, { path: repository.path })
       expect(await clone(`acme/${name}`, { of: small })).toBe(`# ${name}\n`)
@@ -289,7 +289,7 @@ describe.skipIf(!ready)('cloning through the mirror', () => {
 
   test('the git routes are disabled unless a git host is configured', async () => {
     await using plain = await start({ git: {} })
-    expect((await plain.ask(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status).toBe(404)
-    expect((await plain.ask(`/git/${HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status).toBe(405)
+    expect((await plain.request(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status).toBe(404)
+    expect((await plain.request(`/git/${HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status).toBe(405)
   })
 })

@@ -80,7 +80,7 @@ async function install(mirror: TestMirror, calls: Record<string, ModuleCall>): P
     providers: {},
     caPem: mirror.caPem,
     cliConfig: recommendedConfig(localUrl(mirror)),
-    env: await gitClientEnv(mirror, testbed.folder.path),
+    env: await gitClientEnv(mirror, testbed.directory.path),
     runner: network.runner,
   })
   await writeFile(join(workspace.dir, 'main.tf'), moduleCalls(calls))
@@ -106,12 +106,12 @@ describe.skipIf(!ready)('a client that can reach only the mirror', () => {
     const expected = { ...Object.fromEntries(Object.keys(forms).map((name) => [name, '# one'])), head: '# two' }
     const directory = testbed.newPath()
     {
-      await using online = await startMirror({ ...testbed.options(), folder: directory })
+      await using online = await startMirror({ ...testbed.options(), directory })
       expect(await install(online, { ...CHAIN, ...forms })).toMatchObject({ ...END_OF_CHAIN, ...expected })
     }
     if (isRepetition) return
     testbed.origin.reset()
-    await using sealed = await startMirror({ ...testbed.options({ mode: 'sealed' }), folder: directory })
+    await using sealed = await startMirror({ ...testbed.options({ mode: 'sealed' }), directory })
     expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
     expect(testbed.origin.connections).toBe(0)
   })
@@ -163,7 +163,7 @@ describe.skipIf(!ready)('a client that can reach only the mirror', () => {
       await using network = await isolateNetwork(mirror)
       const script = `export TG_TF_PATH="$1"; shift; exec '${terragrunt}' run --non-interactive -- "$@"`
       const runner = [...network.runner, 'bash', '-euc', script, 'job']
-      const env = await gitClientEnv(mirror, testbed.folder.path)
+      const env = await gitClientEnv(mirror, testbed.directory.path)
       await using workspace = await createWorkspace({ providers: {}, cliConfig: '', env, runner })
       await writeFile(
         join(workspace.dir, 'terragrunt.hcl'),

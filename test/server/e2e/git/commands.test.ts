@@ -271,8 +271,8 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
       return readFile(file)
     }
     const good = await bundle()
-    await repository.folder.write({ entries: `100644 blob ${repository.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
-    const tree = String(repository.folder.run('sh', '-c', 'git mktree < entries')).trim()
+    await repository.directory.write({ entries: `100644 blob ${repository.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
+    const tree = String(repository.directory.run('sh', '-c', 'git mktree < entries')).trim()
     repository.git('branch', 'evil', repository.git('commit-tree', '-m', 'evil', tree))
     const item = itemOf('forged')
     const evil = await forgeExport(item, await bundle())

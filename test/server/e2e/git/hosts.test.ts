@@ -91,7 +91,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
       `ssh://git@${HOST}:2222/scm/acme/net.git`,
     ]
     const modules = urls.map((url, index) => `module "m${index}" { source = "git::${url}?ref=v1.0.0" }\n`)
-    await using root = await SourceFolder.make({ 'main.tf': modules.join('') })
+    await using root = await SourceFolder.create({ 'main.tf': modules.join('') })
     const report = await run(mirror, 'warm', root.path)
     expect(Array.from(report.matchAll(/main\.tf:(\d): .* bypasses the mirror/g), ([, line]) => line)).toEqual([
       '3',
@@ -177,14 +177,14 @@ describe.runIf(gitHttpBackend())('commits on no branch', () => {
     const ref = await commitOnNoBranch(await forge.publish(['acme/net.git']), '# loose')
     await using online = await startMirror(forge.options())
     await using sealed = await startMirror(forge.options({}, { mode: 'sealed' }))
-    const file = join(online.folder, 'export.tar')
+    const file = join(online.directory, 'export.tar')
     await run(online, 'warm', ITEM, ref)
     await run(online, 'export', file)
     await run(sealed, 'import', file)
     expect(await forge.checkOut(sealed, URL, { ref })).toBe('# loose')
-    expect(String((await sealed.ask(`/git/${HOST}/acme/net/info/refs?service=git-upload-pack`)).body)).not.toContain(
-      ref,
-    )
+    expect(
+      String((await sealed.request(`/git/${HOST}/acme/net/info/refs?service=git-upload-pack`)).body),
+    ).not.toContain(ref)
   })
 })
 

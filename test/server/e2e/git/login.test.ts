@@ -23,7 +23,7 @@ beforeAll(async () => {
   origin = opened.use(await startOrigin())
   // Routes every host to the test origin.
   proxy = opened.use(await startProxy(origin.port))
-  const net = opened.use(await GitRepository.make())
+  const net = opened.use(await GitRepository.create())
   await net.commit(FILES, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: net.path })
   mirror = opened.use(
@@ -79,7 +79,7 @@ describe.skipIf(!ready)("the mirror's git requests to origins", () => {
       { status: 401 },
     )
     expect(await fetchNet()).toEqual(FILES)
-    expect(rejected.struck).toBeGreaterThan(0)
+    expect(rejected.hitCount).toBeGreaterThan(0)
   })
 
   test.each([
@@ -88,7 +88,7 @@ describe.skipIf(!ready)("the mirror's git requests to origins", () => {
   ])('git waits out a rate limit that the host signals with %s', async (_, response) => {
     using limit = origin.fault({ kind: 'git', times: 2 }, response)
     expect(await fetchNet()).toEqual(FILES)
-    expect(limit.struck).toBe(2)
+    expect(limit.hitCount).toBe(2)
   })
 })
 

@@ -16,17 +16,17 @@ const REFS = `/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
 /** Starts a mirror whose `git` runs a line of shell first. `$NOTES` is a file for `readNotes`. */
 async function spawnWith(testbed: GitStage, line: string, options = testbed.options()): Promise<SpawnedMirror> {
   const git = execFileSync('sh', ['-c', 'command -v git'], { encoding: 'utf8' }).trim()
-  await testbed.folder.write({
-    'bin/git': { run: `#!/bin/sh\nNOTES='${testbed.folder.path}/notes'\n${line}\nexec '${git}' "$@"\n` },
+  await testbed.directory.write({
+    'bin/git': { run: `#!/bin/sh\nNOTES='${testbed.directory.path}/notes'\n${line}\nexec '${git}' "$@"\n` },
   })
-  const env = { ...NO_PUBLIC_ROOTS, PATH: `${join(testbed.folder.path, 'bin')}:${process.env.PATH}` }
+  const env = { ...NO_PUBLIC_ROOTS, PATH: `${join(testbed.directory.path, 'bin')}:${process.env.PATH}` }
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
   return await spawnMirror({ ...options, program: ['env', ...variables, ...PROGRAM] })
 }
 
 /** The lines that were written to `$NOTES` since the last call. */
-async function readNotes({ folder }: GitStage): Promise<string[]> {
-  const file = join(folder.path, 'notes')
+async function readNotes({ directory }: GitStage): Promise<string[]> {
+  const file = join(directory.path, 'notes')
   const text = await readFile(file, 'utf8').catch(() => '')
   if (text !== '') await rm(file)
   return text.split('\n').filter(Boolean)
@@ -40,8 +40,8 @@ describe.runIf(gitHttpBackend())("the mirror's git subprocesses", () => {
     await testbed.publish('net')
     const directory = testbed.newPath()
     const startedWith = async (config: Record<string, unknown>) => {
-      await using mirror = await spawnWith(testbed, NOTE_COMMAND, { ...testbed.options(config), folder: directory })
-      await mirror.ask(REFS)
+      await using mirror = await spawnWith(testbed, NOTE_COMMAND, { ...testbed.options(config), directory })
+      await mirror.request(REFS)
       for (const command of ['warm', 'verify']) await operate(mirror, command, itemOf('net'))
       return { commands: await readNotes(testbed), launchers: childrenOf(mirror.child.pid).length }
     }
@@ -53,7 +53,7 @@ describe.runIf(gitHttpBackend())("the mirror's git subprocesses", () => {
     await using testbed = await GitStage.open()
     await testbed.publish('net')
     await using mirror = await spawnWith(testbed, NOTE_COMMAND)
-    await mirror.ask(REFS)
+    await mirror.request(REFS)
     expect((await readNotes(testbed)).filter((name) => name !== 'upload-pack')).toHaveLength(1 + 4)
     const config = await readFile(`${mirror.dataDir}/git/${HOST}/git/acme/net.git/config`, 'utf8')
     expect(config).toContain('bare = true')
@@ -65,15 +65,15 @@ describe.runIf(gitHttpBackend())("the mirror's git subprocesses", () => {
     await testbed.publish('net')
     const old = `${NOTE_COMMAND}; [ -e "$NOTES.upgraded" ] || { echo 'git version 2.30.2'; exit; }`
     await using mirror = await spawnWith(testbed, old)
-    expect(String((await mirror.ask(REFS)).body)).toContain('git 2.30 is installed, but 2.31 or newer is required')
+    expect(String((await mirror.request(REFS)).body)).toContain('git 2.30 is installed, but 2.31 or newer is required')
     expect(await readNotes(testbed)).toEqual(['--version'])
-    await testbed.folder.write({ 'notes.upgraded': '' })
+    await testbed.directory.write({ 'notes.upgraded': '' })
     expect(await testbed.clone(mirror, 'net')).toBe('# one')
   })
 
   test.each(['sha1', 'sha256'])('a %s repository works with the default settings of Git 3', async (format) => {
     await using testbed = await GitStage.open()
-    await using repository = await GitRepository.make(format)
+    await using repository = await GitRepository.create(format)
     const first = await repository.commit({ 'main.tf': '# one' }, { tag: 'v1.0.0' })
     testbed.origin.serveGit('acme/net', repository)
     const other = format === 'sha1' ? 'sha256' : 'sha1'
@@ -106,19 +106,19 @@ describe.runIf(gitHttpBackend())("the mirror's git subprocesses", () => {
     await using testbed = await GitStage.open()
     const repository = await testbed.publish('net')
     await using mirror = await spawnWith(testbed, NOTE_COMMAND)
-    const { body } = await mirror.ask(REFS)
+    const { body } = await mirror.request(REFS)
     await readNotes(testbed)
-    expect([(await mirror.ask(REFS)).body, await readNotes(testbed)]).toEqual([body, []])
+    expect([(await mirror.request(REFS)).body, await readNotes(testbed)]).toEqual([body, []])
     const commit = await repository.commit({ 'main.tf': '# two' })
     await operate(mirror, 'refresh', itemOf('net'))
-    expect(String((await mirror.ask(REFS)).body)).toContain(commit)
+    expect(String((await mirror.request(REFS)).body)).toContain(commit)
   })
 
   test('git is started by the launcher process, because a fork would stall the server', async () => {
     await using testbed = await GitStage.open()
     await testbed.publish('net')
     await using mirror = await spawnWith(testbed, 'echo $PPID >> "$NOTES"')
-    await mirror.ask(REFS)
+    await mirror.request(REFS)
     expect([...new Set(await readNotes(testbed))].map(Number)).toEqual(childrenOf(mirror.child.pid))
   })
 
@@ -130,7 +130,7 @@ describe.runIf(gitHttpBackend())("the mirror's git subprocesses", () => {
         testbed,
         '[ "$1" = --version ] || { sleep 600 & echo $PPID $$ $! > "$NOTES"; wait; }',
       )
-      const request = mirror.ask(REFS).catch(() => undefined)
+      const request = mirror.request(REFS).catch(() => undefined)
       const pids: number[] = []
       const readPids = async () =>
         pids.push(...(await readNotes(testbed)).flatMap((line) => line.split(' ').map(Number)))

@@ -81,7 +81,7 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     // As after many fetches, each of which adds a pack.
     const [pack = ''] = await packsOf(mirror, 'busy')
     const addPacks = 'for n in $(seq 18); do echo $n | git hash-object -w --stdin | git pack-objects -q "$0/pack"; done'
-    repository.folder.run('sh', '-c', addPacks, dirname(pack))
+    repository.directory.run('sh', '-c', addPacks, dirname(pack))
     for (let round = 0; round < 3; round++) {
       repository.git('commit', '--quiet', '--amend', '-m', `round ${round}`)
       const clones = Array.from({ length: 4 }, () => testbed.clone(mirror, 'busy'))
@@ -115,8 +115,8 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     async (version) => {
       const name = `typo${version}`
       await testbed.publish(name)
-      await using client = await GitRepository.make()
-      const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, testbed.folder.path)) }
+      await using client = await GitRepository.create()
+      const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, testbed.directory.path)) }
       const args = [
         '-c',
         `protocol.version=${version}`,
@@ -173,12 +173,12 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     await using guarded = await spawnMirror(testbed.options(config))
     await testbed.publish('private')
     const status = async (name: string, options?: Ask): Promise<number> =>
-      (await guarded.ask(`/git/${HOST}/git/${name}.git/info/refs?service=git-upload-pack`, options)).status
+      (await guarded.request(`/git/${HOST}/git/${name}.git/info/refs?service=git-upload-pack`, options)).status
     for (const name of ['acme/private', 'acme/none', 'other/none']) expect(await status(name)).toBe(401)
     const url = guarded.url.replace('//', `//red:${tokenOf('red')}@`)
     expect(await testbed.clone({ ...guarded, url }, 'private')).toBe('# one')
     const git = { [HOST]: { include: ['git/acme/open'], address: testbed.origin.address } }
-    await prepareFolder({ ...testbed.options({ ...config, git }), folder: guarded.folder })
+    await prepareFolder({ ...testbed.options({ ...config, git }), directory: guarded.directory })
     await expect.poll(() => status('acme/private', as('red'))).toBe(404)
   })
 
@@ -205,7 +205,7 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     using renamed = testbed.origin.fault({ kind: 'git', repository: 'acme/mine' }, { redirect })
     testbed.expire()
     await expect(testbed.clone(narrow, 'mine')).rejects.toThrow('does not serve')
-    expect(renamed.struck).toBe(1)
+    expect(renamed.hitCount).toBe(1)
     await operate(narrow, 'purge', itemOf('mine'), '--yes')
     await expect(testbed.clone(narrow, 'mine')).rejects.toThrow('does not allow its new name')
   })
@@ -214,12 +214,12 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     await testbed.publish('silent')
     const directory = testbed.newPath()
     {
-      await using first = await startMirror({ ...testbed.options(), folder: directory })
+      await using first = await startMirror({ ...testbed.options(), directory })
       await testbed.clone(first, 'silent')
     }
     await using restarted = await startMirror({
       ...testbed.options({ upstream: { retries: 0, idleTimeout: '1s' } }),
-      folder: directory,
+      directory,
     })
     using _hang = testbed.origin.fault({ kind: 'git' }, { hang: true })
     expect(await testbed.clone(restarted, 'silent')).toBe('# one')
@@ -247,7 +247,7 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     using hangs = testbed.origin.fault({ kind: 'git' }, { hang: true })
     await operate(stopped, 'warm', itemOf('warmed'), '--detach')
     const cloned = testbed.clone(stopped, 'cloned').catch(String)
-    await expect.poll(() => hangs.struck).toBe(2)
+    await expect.poll(() => hangs.hitCount).toBe(2)
     const exited = once(stopped.child, 'exit')
     stopped.child.kill('SIGTERM')
     // At the end of the grace period, the connection would be closed without a response.

@@ -40,7 +40,7 @@ afterAll(() => opened.disposeAsync())
 
 function createWorkspace(calls: Record<string, ModuleCall>, route: 'direct' | 'mirror') {
   if (route === 'mirror') return createModuleWorkspace(mirror, calls)
-  const env = { GIT_SSL_CAINFO: join(mirror.folder, 'origin-ca.pem') }
+  const env = { GIT_SSL_CAINFO: join(mirror.directory, 'origin-ca.pem') }
   return createModuleWorkspace({ ...mirror, caPem: origin.caPem }, calls, hostConfig(HOST, origin.services()), env)
 }
 
@@ -119,10 +119,10 @@ tar('names.tgz', ('/main.tf', '# rooted'), ('Icon\\r', ''), ('a\\\\b', ''), ('c:
 tar('space.tgz', ('my dir/módulo/main.tf', 'module "up" { source = "../up" }'), ('my dir/up/main.tf', '# up'), ('my%20dir/x', ''))
 with zipfile.ZipFile('padded.zip', 'w') as archive: archive.writestr('main.tf', '# padded')
 open('padded.zip', 'ab').write(bytes(900))`
-    await using directory = await SourceFolder.make({ 'make.py': script })
+    await using directory = await SourceFolder.create({ 'make.py': script })
     directory.run('python3', 'make.py')
     const file = (name: string) => serve(name, directory.run('cat', name))
-    await using repository = await GitRepository.make()
+    await using repository = await GitRepository.create()
     await repository.commit({ 'main.tf': '# tagged\n', outside: { link: '/nonexistent/file' } }, { tag: 'v1' })
     await repository.commit({ 'main.tf': '# branch\n', 'a b/main.tf': '# spaced\n' })
     origin.serveGit('acme/odd', { path: repository.path })
@@ -154,7 +154,7 @@ open('padded.zip', 'ab').write(bytes(900))`
 })
 
 test("a sealed mirror lists imported builds of a module version in the origin's order, with the same files", async () => {
-  await using directory = await SourceFolder.make({ 'a b/main.tf': '# a\n' })
+  await using directory = await SourceFolder.create({ 'a b/main.tf': '# a\n' })
   const location = `${serve('builds.tgz', directory.run('tar', '-cz', 'a b'))}//a b`
   const module = 'acme/builds/aws'
   const builds = ['1.0.0+2', '1.0.0.0', '1.0.0+3', '1.0.0+1']
@@ -171,7 +171,7 @@ test("a sealed mirror lists imported builds of a module version in the origin's 
 })
 
 test('a module that is listed as v1.0 but downloadable only as 1.0.0 is served', async () => {
-  await using directory = await SourceFolder.make({ 'main.tf': '# a\n' })
+  await using directory = await SourceFolder.create({ 'main.tf': '# a\n' })
   const module = 'acme/spelled/aws'
   origin.publishModule({ module, version: '1.0.0', location: serve('a.tgz', directory.run('tar', '-cz', 'main.tf')) })
   origin.fault({ kind: 'module-versions', module }, { body: '{"modules":[{"versions":[{"version":"v1.0"}]}]}' })

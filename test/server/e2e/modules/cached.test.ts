@@ -37,7 +37,7 @@ let count = 0
 beforeAll(async () => {
   if (!ready) return
   origin = await startOrigin()
-  repository = await GitRepository.make()
+  repository = await GitRepository.create()
   await repository.commit({ 'main.tf': '# one\n' }, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: repository.path })
   clock = new TestClock()
@@ -92,7 +92,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
   test('clients get the location of a slow module in time, and then wait for its archive', async (context) => {
     if (terraformAvailable() === undefined) return context.skip()
     const module = publish(git('//modules/a?ref=v1.0.0', 'acme/large'))
-    await using large = await GitRepository.make()
+    await using large = await GitRepository.create()
     await large.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/large', { path: large.path })
     using slow = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { delayMs: 9_000 })
@@ -100,16 +100,16 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
       slow: { source: `${HOST}/${module}`, version: '1.0.0' },
     })
     const path = moduleDownloadPath(module, '1.0.0')
-    const [run, other] = await Promise.all([workspace.run(['init']), mirror.ask(path)])
+    const [run, other] = await Promise.all([workspace.run(['init']), mirror.request(path)])
     expect([other.status, other.headers['x-terraform-get']]).toEqual([204, './archive/module.tar.gz//modules/a'])
     expect(run.code, run.output).toBe(0)
     expect(await readFile(join((await installedModules(workspace)).slow ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
-    expect(slow.struck).toBe(1)
+    expect(slow.hitCount).toBe(1)
     expect(origin.gitFetches).toBe(1)
     // That location stays valid for clients that come later.
     const archive = path.replace('/download', '/archive/module.tar.gz')
-    expect(await filesOf((await mirror.ask(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
-    expect((await mirror.ask(archive, { method: 'HEAD' })).headers['content-length']).toMatch(/^\d+$/)
+    expect(await filesOf((await mirror.request(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
+    expect((await mirror.request(archive, { method: 'HEAD' })).headers['content-length']).toMatch(/^\d+$/)
   })
 
   test('a module is rejected with MODULE_INVALID while its location names a missing subdirectory', async () => {
@@ -155,7 +155,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
 
   test("client credentials never reach the origin, and the origin's token goes to no other host", async () => {
     await using guarded = await startOrigin({ tokens: { [HOST]: 'token-of-the-origin' } })
-    await using archive = await SourceFolder.make({ 'main.tf': '# a\n' })
+    await using archive = await SourceFolder.create({ 'main.tf': '# a\n' })
     guarded.page('cdn.example.test', '/files/a', fileReply(bufferBody(archive.run('tar', '-cz', 'main.tf')), 'etag'))
     const location = `${guarded.url('cdn.example.test')}files/a?archive=tgz&token=planted`
     guarded.publishModule({ module: 'acme/net/aws', version: '1.0.0', location })
@@ -169,7 +169,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
     const headers = { authorization: 'Bearer planted-token', cookie: 'planted' }
     const response = await askModule(tokenMirror, 'acme/net/aws', '1.0.0', { headers })
     const { path } = locationOf(response, 'acme/net/aws', '1.0.0')
-    expect((await tokenMirror.ask(path, { headers })).status).toBe(200)
+    expect((await tokenMirror.request(path, { headers })).status).toBe(200)
     for (const request of guarded.requests) {
       expect(JSON.stringify(request.headers)).not.toContain('planted')
       expect(request.headers.authorization).toBe(request.host === HOST ? 'Bearer token-of-the-origin' : undefined)
@@ -181,7 +181,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
 
 describe.skipIf(!ready)('a cached module', () => {
   test('a cached module stays unchanged if its tag is moved, and the log names both commits', async () => {
-    const source = await GitRepository.make()
+    const source = await GitRepository.create()
     await using _source = source
     const before = await source.commit({ 'main.tf': '# before\n' }, { tag: 'v1' })
     origin.serveGit('acme/moved', { path: source.path })
@@ -205,7 +205,7 @@ describe.skipIf(!ready)('a cached module', () => {
   })
 
   test('a module from a branch follows new commits, and its previous archive is still served', async () => {
-    const source = await GitRepository.make()
+    const source = await GitRepository.create()
     await using _source = source
     await source.commit({ 'main.tf': '# before\n' })
     origin.serveGit('acme/branch', { path: source.path })
@@ -222,19 +222,19 @@ describe.skipIf(!ready)('a cached module', () => {
     expireCachedMetadata()
     await expect.poll(() => requestLocation(module)).not.toEqual(first)
     expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
-    expect(await filesOf((await mirror.ask(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
+    expect(await filesOf((await mirror.request(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
   })
 
   test('a damaged module archive is fetched again, or returns 502 while the origin is down', async () => {
     const module = publish(git('?ref=v1.0.0'))
     const { path, digest } = await requestLocation(module)
-    const right = (await mirror.ask(path)).body
+    const right = (await mirror.request(path)).body
     await flipBit(mirror, digest)
-    const again = await mirror.ask(path)
+    const again = await mirror.request(path)
     expect([again.status, again.body.equals(right)]).toEqual([200, true])
     await flipBit(mirror, digest)
     using _away = origin.fault({ kind: ['git', 'module-download'] }, { drop: true })
-    const rejected = await mirror.ask(path)
+    const rejected = await mirror.request(path)
     expect([rejected.status, rejected.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
   })
 
@@ -256,14 +256,14 @@ describe.skipIf(!ready)('a cached module', () => {
       const module = publish(git('?ref=main'))
       origin.publishModule({ module, version: '2.0.0', location: git('?ref=v1.0.0') })
       {
-        await using online = await startMirror({ origin, folder: directory })
+        await using online = await startMirror({ origin, directory })
         locationOf(await askModule(online, module, '1.0.0'), module, '1.0.0')
       }
       origin.reset()
       const sealedClock = new TestClock()
       await using sealed = await startMirror({
         origin,
-        folder: directory,
+        directory,
         now: sealedClock.now,
         config: { mode: 'sealed' },
       })
@@ -299,22 +299,22 @@ describe.skipIf(!ready)('a cached module', () => {
   test('a module archive supports HEAD and range requests, and any other digest returns 404', async () => {
     const module = publish(git('?ref=v1.0.0'))
     const { path, digest } = await requestLocation(module)
-    const head = await mirror.ask(path, { method: 'HEAD' })
-    const whole = await mirror.ask(path)
+    const head = await mirror.request(path, { method: 'HEAD' })
+    const whole = await mirror.request(path)
     expect([head.status, head.headers['content-length'], head.headers['content-type']]).toEqual([
       200,
       String(whole.body.length),
       'application/gzip',
     ])
-    const part = await mirror.ask(path, { headers: { range: 'bytes=0-9' } })
+    const part = await mirror.request(path, { headers: { range: 'bytes=0-9' } })
     expect([part.status, part.body.equals(whole.body.subarray(0, 10))]).toEqual([206, true])
     const foreign = path.replace(
       digest,
       digest.replace(/^./, (digit) => (digit === '0' ? '1' : '0')),
     )
-    expect((await mirror.ask(foreign)).status).toBe(404)
-    expect((await mirror.ask(foreign, { method: 'HEAD' })).status).toBe(404)
-    const location = await mirror.ask(moduleDownloadPath(module, '1.0.0'), { method: 'HEAD' })
+    expect((await mirror.request(foreign)).status).toBe(404)
+    expect((await mirror.request(foreign, { method: 'HEAD' })).status).toBe(404)
+    const location = await mirror.request(moduleDownloadPath(module, '1.0.0'), { method: 'HEAD' })
     expect(location.status).toBe(204)
     expect(location.body).toHaveLength(0)
   })

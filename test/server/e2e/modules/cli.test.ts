@@ -42,12 +42,17 @@ const expectedTexts: Record<string, string> = {}
 function publish(
   name: string,
   location: string,
-  more: { answer?: 'header200' | 'json'; spelling?: string; subfolder?: string; wants: string },
+  more: { responseStyle?: 'header200' | 'json'; spelling?: string; subdirectory?: string; expected: string },
 ): void {
-  const { answer, spelling = '1.0.0', subfolder = '', wants } = more
-  origin.publishModule({ module: `acme/${name}/aws`, version: spelling, location, ...(answer && { answer }) })
-  calls[name] = { source: `${HOST}/acme/${name}/aws${subfolder}`, version: '1.0.0' }
-  expectedTexts[name] = wants
+  const { responseStyle, spelling = '1.0.0', subdirectory = '', expected } = more
+  origin.publishModule({
+    module: `acme/${name}/aws`,
+    version: spelling,
+    location,
+    ...(responseStyle && { responseStyle }),
+  })
+  calls[name] = { source: `${HOST}/acme/${name}/aws${subdirectory}`, version: '1.0.0' }
+  expectedTexts[name] = expected
 }
 
 beforeAll(async () => {
@@ -77,7 +82,7 @@ afterAll(async () => {
 })
 
 async function publishArchives(): Promise<void> {
-  await using source = await SourceFolder.make({
+  await using source = await SourceFolder.create({
     'top/main.tf': '# top\n',
     'top/link.tf': { link: 'sub/main.tf' },
     'top/run.sh': { run: '#!/bin/sh\n' },
@@ -101,24 +106,24 @@ async function publishArchives(): Promise<void> {
   for (const [path, body] of Object.entries(pages)) origin.page(HOST, path, fileReply(body, 'etag'))
   const files = (name: string) => `${origin.url()}files/${name}`
 
-  publish('zip', files('a.zip'), { wants: '# top\n' })
-  publish('targz', '/files/a.tar.gz', { wants: '# top\n' })
-  publish('tarbz', '/files/a.tar.bz2', { answer: 'header200', wants: '# top\n' })
-  publish('tarxz', '/files/a.tar.xz', { answer: 'json', spelling: 'v1.0.0', wants: '# top\n' })
-  publish('dotted', './archive.tar.gz', { wants: '# top\n' })
-  publish('up', '../archive?archive=tgz', { wants: '# top\n' })
-  publish('glob', files('tarball/v1//*?archive=tar.gz'), { wants: '# top\n' })
-  publish('globsub', files('tarball/v1//*/sub?archive=tar.gz'), { wants: '# sub\n' })
-  publish('location', '/files/a.tar.gz//sub', { wants: '# sub\n' })
-  publish('encoded', '/files/a.tar.gz//a%20b', { wants: '# as written\n' })
-  publish('caller', '/files/a.tar.gz', { subfolder: '//sub/deep', wants: '# deep\n' })
-  publish('both', '/files/a.tar.gz//sub', { subfolder: '//deep', wants: '# deep\n' })
+  publish('zip', files('a.zip'), { expected: '# top\n' })
+  publish('targz', '/files/a.tar.gz', { expected: '# top\n' })
+  publish('tarbz', '/files/a.tar.bz2', { responseStyle: 'header200', expected: '# top\n' })
+  publish('tarxz', '/files/a.tar.xz', { responseStyle: 'json', spelling: 'v1.0.0', expected: '# top\n' })
+  publish('dotted', './archive.tar.gz', { expected: '# top\n' })
+  publish('up', '../archive?archive=tgz', { expected: '# top\n' })
+  publish('glob', files('tarball/v1//*?archive=tar.gz'), { expected: '# top\n' })
+  publish('globsub', files('tarball/v1//*/sub?archive=tar.gz'), { expected: '# sub\n' })
+  publish('location', '/files/a.tar.gz//sub', { expected: '# sub\n' })
+  publish('encoded', '/files/a.tar.gz//a%20b', { expected: '# as written\n' })
+  publish('caller', '/files/a.tar.gz', { subdirectory: '//sub/deep', expected: '# deep\n' })
+  publish('both', '/files/a.tar.gz//sub', { subdirectory: '//deep', expected: '# deep\n' })
 }
 
 async function publishRepositories(): Promise<void> {
-  const inner = opened.use(await GitRepository.make())
+  const inner = opened.use(await GitRepository.create())
   await inner.commit({ 'main.tf': '# of a submodule\n' })
-  const net = opened.use(await GitRepository.make())
+  const net = opened.use(await GitRepository.create())
   const first = await net.commit({ 'main.tf': '# one\n', 'run.sh': { run: '#!/bin/sh\n' } }, { tag: 'v1.0.0' })
   net.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${inner.path}`, 'inner')
   net.git('config', '--file', '.gitmodules', 'submodule.inner.url', '../inner.git')
@@ -138,26 +143,26 @@ async function publishRepositories(): Promise<void> {
   const git = (name: string, rest: string) => `git::https://${HOST}/git/acme/${name}.git${rest}`
   const elsewhere = (name: string, rest: string) => `git::${origin.url()}git/acme/${name}.git${rest}`
 
-  publish('tag', git('net', '?ref=v1.0.0'), { wants: '# one\n' })
-  publish('plus', git('net', '?ref=v2.0.0+build'), { answer: 'json', wants: '# two\n' })
-  publish('branch', git('net', '?ref=main'), { wants: '# two\n' })
-  publish('none', git('net', ''), { wants: '# two\n' })
-  publish('commit', git('net', `?ref=${first}`), { wants: '# one\n' })
-  publish('short', git('old', `?ref=${first.slice(0, 9)}`), { wants: '# one\n' })
-  publish('depth', git('net', '?depth=1&ref=v1.0.0'), { wants: '# one\n' })
-  publish('folder', git('net', '//modules/a?ref=v2.0.0+build'), { wants: '# two\n' })
-  publish('linked', git('net', '//linked?ref=v2.0.0+build'), { wants: '# two\n' })
-  publish('behind', git('net', '?ref=v2.0.0+build//modules'), { subfolder: '//a', wants: '# two\n' })
-  publish('submodule', git('net', '?ref=main'), { subfolder: '//inner', wants: '# of a submodule\n' })
-  publish('dumb', git('dumb', ''), { wants: '# of a submodule\n' })
-  publish('old', git('old', '?ref=v1.0.0'), { wants: '# one\n' })
-  publish('token', elsewhere('private', '?ref=v1.0.0'), { wants: '# one\n' })
-  publish('ssh', sshHost.source(net.path, '?ref=v1.0.0'), { wants: '# one\n' })
+  publish('tag', git('net', '?ref=v1.0.0'), { expected: '# one\n' })
+  publish('plus', git('net', '?ref=v2.0.0+build'), { responseStyle: 'json', expected: '# two\n' })
+  publish('branch', git('net', '?ref=main'), { expected: '# two\n' })
+  publish('none', git('net', ''), { expected: '# two\n' })
+  publish('commit', git('net', `?ref=${first}`), { expected: '# one\n' })
+  publish('short', git('old', `?ref=${first.slice(0, 9)}`), { expected: '# one\n' })
+  publish('depth', git('net', '?depth=1&ref=v1.0.0'), { expected: '# one\n' })
+  publish('folder', git('net', '//modules/a?ref=v2.0.0+build'), { expected: '# two\n' })
+  publish('linked', git('net', '//linked?ref=v2.0.0+build'), { expected: '# two\n' })
+  publish('behind', git('net', '?ref=v2.0.0+build//modules'), { subdirectory: '//a', expected: '# two\n' })
+  publish('submodule', git('net', '?ref=main'), { subdirectory: '//inner', expected: '# of a submodule\n' })
+  publish('dumb', git('dumb', ''), { expected: '# of a submodule\n' })
+  publish('old', git('old', '?ref=v1.0.0'), { expected: '# one\n' })
+  publish('token', elsewhere('private', '?ref=v1.0.0'), { expected: '# one\n' })
+  publish('ssh', sshHost.source(net.path, '?ref=v1.0.0'), { expected: '# one\n' })
 }
 
 async function publishNested(): Promise<void> {
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-  const outer = opened.use(await GitRepository.make())
+  const outer = opened.use(await GitRepository.create())
   await outer.commit(
     {
       'main.tf':
@@ -168,7 +173,7 @@ async function publishNested(): Promise<void> {
   )
   origin.serveGit('acme/outer', { path: outer.path })
   const main = await readFile(join(outer.path, 'main.tf'), 'utf8')
-  publish('nested', `git::https://${HOST}/git/acme/outer.git?ref=v1.0.0`, { wants: main })
+  publish('nested', `git::https://${HOST}/git/acme/outer.git?ref=v1.0.0`, { expected: main })
 }
 
 /** Runs `init` with all calls. Each module must have the right files. */

@@ -31,7 +31,7 @@ beforeAll(async () => {
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
   sshHost = opened.use(await SshHost.start())
-  net = opened.use(await GitRepository.make())
+  net = opened.use(await GitRepository.create())
   await net.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
   origin.serveGit('acme/net', { path: net.path })
 })
@@ -98,7 +98,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
     using away = origin.fault({ kind: 'git', host: HOST }, { redirect })
     const response = await requestRejectedModule(mirror, own('acme/net.git'))
     expect([response.status, response.json().code], response.json().error).toEqual([502, code])
-    expect(away.struck).toBe(1)
+    expect(away.hitCount).toBe(1)
     expect(forbiddenRequests()).toEqual([])
   })
 
@@ -109,7 +109,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
     expect(await fetchModule(mirror, publish(own('acme/old.git?ref=v1.0.0')), '1.0.0')).toEqual({
       'main.tf': '# net\n',
     })
-    expect(away.struck).toBeGreaterThan(0)
+    expect(away.hitCount).toBeGreaterThan(0)
   })
 
   test.each([
@@ -119,9 +119,9 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
     ['a command', () => 'ext::sh -c touch%20/tmp/x', 'MODULE_SOURCE_REFUSED'],
     ['an option', () => '--upload-pack=touch', 'UPSTREAM_INVALID'],
   ])('a submodule whose URL is %s is rejected', async (_, url, code) => {
-    await using outer = await GitRepository.make()
+    await using outer = await GitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
-    await outer.folder.write({ '.gitmodules': `[submodule "sub"]\n\tpath = sub\n\turl = ${url()}\n` })
+    await outer.directory.write({ '.gitmodules': `[submodule "sub"]\n\tpath = sub\n\turl = ${url()}\n` })
     await outer.commit({})
     origin.serveGit('acme/outer', { path: outer.path })
     const response = await requestRejectedModule(mirror, own('acme/outer.git'))
@@ -130,9 +130,9 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test('the error names the submodule that cannot be fetched', async () => {
-    await using outer = await GitRepository.make()
+    await using outer = await GitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${net.path}`, 'sub')
-    await outer.folder.write({ '.gitmodules': '[submodule "sub"]\n\tpath = sub\n\turl = ../private.git\n' })
+    await outer.directory.write({ '.gitmodules': '[submodule "sub"]\n\tpath = sub\n\turl = ../private.git\n' })
     await outer.commit({})
     origin.serveGit('acme/outer', { path: outer.path })
     origin.serveGit('acme/private', { path: net.path, login: 'somebody:else' })
@@ -142,7 +142,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
   })
 
   test('git does not follow http-alternates to another address', async () => {
-    await using lacking = await GitRepository.make()
+    await using lacking = await GitRepository.create()
     await lacking.commit({ 'main.tf': '# net\n' })
     const blob = lacking.git('rev-parse', 'HEAD:main.tf')
     await rm(join(lacking.path, '.git/objects', blob.slice(0, 2), blob.slice(2)))
@@ -213,11 +213,11 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
     const response = await requestRejectedModule(mirror, `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`)
     expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
     expect(response.json().error).toContain('other.example.test is not among the allowedHosts')
-    expect([away.struck, proxy.asked]).toEqual([1, [`CONNECT ${CDN}:443`]])
+    expect([away.hitCount, proxy.requests]).toEqual([1, [`CONNECT ${CDN}:443`]])
   })
 
   test('an unknown ssh host key is rejected before the login', async () => {
-    await using files = await SourceFolder.make()
+    await using files = await SourceFolder.create()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
     const other = await readFile(join(files.path, 'other.pub'), 'utf8')
     await files.write({ known_hosts: `[127.0.0.1]:${sshHost.port} ${other}` })
@@ -233,7 +233,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
   })
 
   test("the error points to the credentials if the ssh host rejects the mirror's key", async () => {
-    await using files = await SourceFolder.make()
+    await using files = await SourceFolder.create()
     files.run('ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', 'other')
     await using mirror = await start({ rules: allowPrivate, ...ssh({ sshKeyFile: join(files.path, 'other') }) })
     const response = await requestRejectedModule(mirror, sshHost.source(net.path))
@@ -242,7 +242,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
   })
 
   test("a git host's certificate from an unknown CA is rejected, unless the host's caFile has that CA", async () => {
-    await using foreign = await startOrigin({ authority: await createTestAuthority() })
+    await using foreign = await startOrigin({ ca: await createTestAuthority() })
     foreign.serveGit('acme/net', { path: net.path })
     const location = `git::${foreign.url()}git/acme/net.git?ref=v1.0.0`
     {
@@ -251,7 +251,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
       expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_TLS'])
       expect(foreign.requests).toEqual([])
     }
-    await using files = await SourceFolder.make({ 'ca.pem': foreign.caPem })
+    await using files = await SourceFolder.create({ 'ca.pem': foreign.caPem })
     const hosts = { [foreign.address]: { caFile: join(files.path, 'ca.pem') } }
     await using mirror = await start({ rules: allowPrivate, hosts })
     expect(await fetchModule(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
@@ -263,7 +263,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
     const location = `git::https://${CDN}/git/acme/net.git?ref=v1.0.0`
     await using mirror = await start({ upstream })
     expect(await fetchModule(mirror, publish(location), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
-    expect(new Set(proxy.asked)).toEqual(new Set([`CONNECT ${CDN}:443`]))
+    expect(new Set(proxy.requests)).toEqual(new Set([`CONNECT ${CDN}:443`]))
     expect(new Set(proxy.authorizations)).toEqual(new Set([`Basic ${btoa('me:planted')}`]))
     expect(mirror.logText).not.toContain('planted')
     proxy.status = 407
@@ -275,7 +275,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
 
 describe.skipIf(!ready)('git subprocesses', () => {
   test('git runs no program configured by the environment, the user, the system or the repository', async () => {
-    await using trap = await SourceFolder.make({
+    await using trap = await SourceFolder.create({
       'run.sh': { run: `#!/bin/sh\necho "$0 $*" >>"$(dirname "$0")/ran"\ncat\n` },
     })
     const run = join(trap.path, 'run.sh')
@@ -306,7 +306,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
         ]),
       ),
     })
-    await using repository = await GitRepository.make()
+    await using repository = await GitRepository.create()
     await repository.commit(
       {
         'main.tf': '# trapped\n',
@@ -344,7 +344,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
       Object.assign(process.env, before)
     }
     expect(await readdir(trap.path)).not.toContain('ran')
-    expect([forbiddenRequests(), proxy.asked]).toEqual([[], []])
+    expect([forbiddenRequests(), proxy.requests]).toEqual([[], []])
   })
 
   test('git processes have no secrets in their arguments, and exit when the mirror stops', async () => {
@@ -400,7 +400,7 @@ describe.skipIf(!ready)('git subprocesses', () => {
     using dropped = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { drop: true })
     const module = publish(own('acme/net.git?ref=v1.0.0'))
     locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
-    expect(dropped.struck).toBe(1)
+    expect(dropped.hitCount).toBe(1)
   })
 })
 

@@ -36,9 +36,9 @@ let large: GitRepository
 beforeAll(async () => {
   if (!ready) return
   origin = await startOrigin()
-  long = await GitRepository.make()
+  long = await GitRepository.create()
   await importHistory(long, HISTORY_MB)
-  large = await GitRepository.make()
+  large = await GitRepository.create()
   await importHistory(large, 1, MODULE_MB)
   origin.serveGit('acme/long', { path: long.path })
   origin.serveGit('acme/dumb', { path: long.path, style: 'dumb' })
@@ -83,7 +83,7 @@ describe.skipIf(!ready)('large modules', () => {
       await untilCached(mirror, 'acme/long/aws')
       const before = await peakMb(mirror)
       const path = await untilCached(mirror, 'acme/large/aws')
-      const archive = await mirror.ask(path)
+      const archive = await mirror.request(path)
       expect(archive.body.length).toBeGreaterThan(MODULE_MB * MB)
       expect(await growthMb(mirror, before)).toBeLessThan(MAX_GROWTH_MB)
     },

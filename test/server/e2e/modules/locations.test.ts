@@ -28,7 +28,7 @@ beforeAll(async () => {
       },
     }),
   )
-  await using directory = await SourceFolder.make(FILES)
+  await using directory = await SourceFolder.create(FILES)
   archive = directory.run('tar', '-cz', 'main.tf', 'modules')
   for (const path of ['/files/net.tgz', '/files/net', '/files//net.tgz'])
     origin.page(HOST, path, fileReply(bufferBody(archive), 'archive'))
@@ -40,7 +40,7 @@ beforeEach(() => origin.reset())
 function publish(location: string, fields?: Record<string, unknown>): string {
   count += 1
   const module = `acme/located${count}/aws`
-  const jsonOptions = fields === undefined ? {} : ({ answer: 'json', fields } as const)
+  const jsonOptions = fields === undefined ? {} : ({ responseStyle: 'json', fields } as const)
   origin.publishModule({ module, version: '1.0.0', location, ...jsonOptions })
   return module
 }
@@ -69,8 +69,8 @@ describe('module download locations', () => {
     const link = url('files/net.tgz//modules?token=a&amp;b=1')
     page('/page', `<html><head><meta charset="utf-8"><META content="${link}" name="terraform-get" /></head></html>`)
     const module = publish(url('page//a?x=1'))
-    const { subfolder } = locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
-    expect(subfolder).toBe('modules/a')
+    const { subdirectory } = locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
+    expect(subdirectory).toBe('modules/a')
     expect(fileRequests().map(([path]) => path)).toEqual(['/page?x=1&terraform-get=1', '/files/net.tgz?token=a&b=1'])
   })
 
@@ -143,7 +143,7 @@ describe('module download locations', () => {
 info = zipfile.ZipInfo('x'); info.filename = 'modules\\\\a\\\\main.tf'
 with zipfile.ZipFile('net.zip', 'w') as zip:
     zip.writestr('main.tf', '# root\\n'); zip.writestr(info, '# a\\n')`
-    await using directory = await SourceFolder.make({ 'make.py': script })
+    await using directory = await SourceFolder.create({ 'make.py': script })
     directory.run('python3', 'make.py')
     origin.page(HOST, '/files/net.zip', fileReply(bufferBody(directory.run('cat', 'net.zip')), 'zip'))
     expect(await fetchModule(mirror, publish(url('files/net.zip')), '1.0.0')).toEqual(FILES)
@@ -154,7 +154,7 @@ test('a module version list may exceed the size limit for provider version lists
   const module = publish('./unused.zip')
   const body = JSON.stringify({ modules: [{ versions: [{ version: '1.0.0', readme: 'x'.repeat(6_000_000) }] }] })
   const fault = origin.fault({ kind: 'module-versions', module }, { body })
-  const response = await mirror.ask(`/v1/modules/${HOST}/${module}/versions`)
+  const response = await mirror.request(`/v1/modules/${HOST}/${module}/versions`)
   expect(response.json()).toMatchObject({ modules: [{ versions: [{ version: '1.0.0' }] }] })
-  expect(fault.struck).toBe(1)
+  expect(fault.hitCount).toBe(1)
 })

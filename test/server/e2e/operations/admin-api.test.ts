@@ -57,8 +57,8 @@ describe('admin API access', () => {
   test('the public listener serves no admin route, even with the admin token', async () => {
     const authorization = `Bearer ${await readToken(mirror)}`
     for (const { method, path } of await routes()) {
-      const response = await mirror.ask(path, { method, headers: { authorization } })
-      const nowhere = await mirror.ask('/nowhere/at/all', { method, headers: { authorization } })
+      const response = await mirror.request(path, { method, headers: { authorization } })
+      const nowhere = await mirror.request('/nowhere/at/all', { method, headers: { authorization } })
       expect({ method, path, status: response.status }).toEqual({ method, path, status: nowhere.status })
       expect(response.status).toBe(method === 'GET' ? 404 : 405)
       expect(response.headers['www-authenticate']).toBeUndefined()
@@ -217,7 +217,7 @@ describe('the admin listener', () => {
   test('listens on an owner-only Unix socket without TLS, and replaces a stale socket file', async () => {
     const config = { admin: { listen: { socket: './run/admin.sock' } } }
     await using other = await spawnMirror({ origin, config })
-    const path = join(other.folder, 'run', 'admin.sock')
+    const path = join(other.directory, 'run', 'admin.sock')
     expect(other.adminUrl).toBe(`unix:${path}`)
     expect((await lstat(path)).mode & 0o777).toBe(0o600)
     expect((await askAdmin(other, '/stats', { token: null })).status).toBe(401)

@@ -39,11 +39,11 @@ async function restartWithOutdatedInventory(): Promise<void> {
   await mirror.start()
 }
 
-const run = (...args: string[]) => runCommand([...args, '--json', '--config', join(mirror.folder, 'config.yaml')])
+const run = (...args: string[]) => runCommand([...args, '--json', '--config', join(mirror.directory, 'config.yaml')])
 
 test('export includes an item that the inventory lacked', async () => {
   await restartWithOutdatedInventory()
-  const { code, stdout, stderr } = await run('export', join(mirror.folder, 'widget.tar'), WIDGET)
+  const { code, stdout, stderr } = await run('export', join(mirror.directory, 'widget.tar'), WIDGET)
   expect(code, stderr).toBe(0)
   expect(JSON.parse(stdout)).toMatchObject({ items: 1 })
 })

@@ -19,7 +19,7 @@ beforeAll(async () => {
 afterAll(() => origin[Symbol.asyncDispose]())
 
 async function stateLine(mirror: TestMirror): Promise<string> {
-  const page = (await mirror.ask('/', { headers: { accept: 'text/html' } })).body.toString()
+  const page = (await mirror.request('/', { headers: { accept: 'text/html' } })).body.toString()
   return /<p class="state">.*<\/p>/.exec(page)?.[0] ?? ''
 }
 
@@ -86,8 +86,8 @@ test(
 
 test('startup fails if the state directory cannot be created', async () => {
   await using mirror = await startMirror({ origin })
-  await writeFile(join(mirror.folder, 'a-file'), '')
-  const stateDir = join(mirror.folder, 'a-file', 'state')
+  await writeFile(join(mirror.directory, 'a-file'), '')
+  const stateDir = join(mirror.directory, 'a-file', 'state')
   const starting = startMirror({ origin, config: { listen: { port: 0, tls: 'off' }, stateDir } })
   await expect(starting).rejects.toMatchObject({ code: 'CONFIGURATION', message: expect.stringContaining(stateDir) })
 })

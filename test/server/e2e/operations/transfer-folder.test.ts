@@ -133,8 +133,8 @@ test('a sealed mirror imports a mirror directory only with checksums from an ear
   expect((await run(mirror, 'show', 'acme/widget', '1.0.0')).stdout).toMatch(/authenticated +by a lock file/)
   // Clients of the registry protocol install nothing without signed checksums.
   const download = `/v1/providers/${WIDGET}/1.0.0/download/${PLATFORM.replace('_', '/')}`
-  const metadata = (await mirror.ask(download)).json()
-  const follow = (link: string) => mirror.ask(new URL(link, `https://localhost${download}`).pathname)
+  const metadata = (await mirror.request(download)).json()
+  const follow = (link: string) => mirror.request(new URL(link, `https://localhost${download}`).pathname)
   expect(String((await follow(metadata.shasums_url)).body)).toBe(`${published.sha256}  ${metadata.filename}\n`)
   expect((await follow(metadata.shasums_signature_url)).status).toBe(200)
 

@@ -165,7 +165,11 @@ describe('an export', () => {
     const data = join(directory, 'unpacked/data')
     await mkdir(data, { recursive: true })
     expect(spawnSync('tar', ['-xf', file, '-C', data]).status).toBe(0)
-    await using sealed = await startMirror({ origin, folder: join(directory, 'unpacked'), config: { mode: 'sealed' } })
+    await using sealed = await startMirror({
+      origin,
+      directory: join(directory, 'unpacked'),
+      config: { mode: 'sealed' },
+    })
     expect((await sealed.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
     for (const { module, version } of modules) await fetchModule(sealed, module, version)
   })
@@ -253,7 +257,7 @@ describe('an export', () => {
   test.skipIf(gitHttpBackend() === undefined)(
     'importing an older export does not roll back a module that follows a branch',
     async () => {
-      await using repository = await GitRepository.make()
+      await using repository = await GitRepository.create()
       const module = 'acme/branch/aws'
       origin.serveGit('acme/branch', repository)
       const location = `git::https://${HOST}/git/acme/branch.git?ref=main`
@@ -421,7 +425,7 @@ describe('verification on import', () => {
 
   test('import rejects a module whose archive was replaced', async () => {
     const [{ module = '', version = '' } = {}] = modules
-    await using source = await SourceFolder.make({ 'main.tf': '# something else' })
+    await using source = await SourceFolder.create({ 'main.tf': '# something else' })
     const bytes = source.run('tar', '-cz', 'main.tf')
     const path = await tamperWithExport((entries) => {
       const at = entries.findIndex((entry) => entry.kind === 'record' && entry.key.join('/').includes(module))

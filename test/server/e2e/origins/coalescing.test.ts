@@ -33,7 +33,7 @@ function distinct(responses: readonly Answer[]): string[] {
 
 /** Waits until all requests that were sent earlier have reached the mirror. */
 async function untilArrived(mirror: TestMirror): Promise<void> {
-  for (let i = 0; i < 3; i++) await mirror.ask('/healthz')
+  for (let i = 0; i < 3; i++) await mirror.request('/healthz')
 }
 
 describe.each([
@@ -111,7 +111,7 @@ test.each(failures)(
     const arrived = Promise.withResolvers<void>()
     const fault = origin.fault({ kind }, { status: 500, until: arrived.promise })
     const responses = times(CLIENTS, () => request(mirror))
-    await origin.until(() => fault.struck > 0)
+    await origin.until(() => fault.hitCount > 0)
     await untilArrived(mirror)
     arrived.resolve()
     for (const response of await responses) {
@@ -124,7 +124,7 @@ test.each(failures)(
         request_id: response.headers['x-request-id'],
       })
     }
-    expect(fault.struck).toBe(requestCount * (1 + RETRIES))
+    expect(fault.hitCount).toBe(requestCount * (1 + RETRIES))
 
     fault.clear()
     const next = await times(CLIENTS, () => request(mirror))
@@ -188,12 +188,12 @@ test('an interrupted client resumes with a range request, without another downlo
   expect(complete).toBe(false)
   expect(bytes).toBeLessThan(body.size)
 
-  const rest = await mirror.ask(path, {
+  const rest = await mirror.request(path, {
     headers: { range: `bytes=${bytes}-`, 'if-range': download.headers.etag ?? '' },
   })
   expect(rest.status).toBe(206)
   expect(rest.headers['content-range']).toBe(`bytes ${bytes}-${body.size - 1}/${body.size}`)
-  const whole = await mirror.ask(path)
+  const whole = await mirror.request(path)
   expect(sha256(whole.body)).toBe(digest)
   expect(rest.body.equals(whole.body.subarray(bytes))).toBe(true)
   expect(origin.count('archive')).toBe(1)
@@ -257,8 +257,8 @@ test('a warm mirror correctly serves 200 concurrent clients with mixed requests'
         expect(first).toBe(`zh:${digests.get(`${provider} ${version} ${platform}`)}`)
       }
     },
-    async () => expect((await mirror.ask('/readyz')).json()).toEqual({ status: 'ready' }),
-    async () => expect((await mirror.ask('/providers/unknown.example.test/a/b/index.json')).status).toBe(404),
+    async () => expect((await mirror.request('/readyz')).json()).toEqual({ status: 'ready' }),
+    async () => expect((await mirror.request('/providers/unknown.example.test/a/b/index.json')).status).toBe(404),
     async () => expect(await mirror.metrics()).toContain('terramirror_requests_total'),
   ]
   await times(200, async (client) => {

@@ -41,7 +41,7 @@ describe('negative caching', () => {
       missing.clear()
       const cached = await mirror.index(provider)
       expect([cached.status, cached.headers['terramirror-cache']]).toEqual([404, 'negative'])
-      expect(missing.struck).toBe(1)
+      expect(missing.hitCount).toBe(1)
       clock.advance(60 * SECOND)
       expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
       expect(await fetchPlatforms('1.0.0')).toHaveLength(4)

@@ -169,7 +169,7 @@ describe('an origin behind a compressing reverse proxy', () => {
     const release = await origin.publish({ provider, version: '1.0.0' })
     const packed = origin.fault({ ...matcher, provider }, { gzip: true })
     await expectInstallable(mirror, release)
-    expect(packed.struck).toBeGreaterThan(0)
+    expect(packed.hitCount).toBeGreaterThan(0)
   })
 
   test('a provider installs if every origin response is gzip-encoded, including service discovery', async () => {

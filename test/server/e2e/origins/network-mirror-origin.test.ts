@@ -51,9 +51,9 @@ test('a static network mirror on a web server works as an origin, and its hashes
   await expect.poll(async () => (await mirror.archive(TOOL, '1.1.0', LINUX)).body).toEqual(files['plain.zip'])
 
   expect((await mirror.index(`${HOST}/team/none`)).json().code).toBe('PROVIDER_NOT_FOUND')
-  expect((await mirror.ask(`/v1/modules/${NETWORK}/versions`)).json().code).toBe('NO_MODULE_SERVICE')
+  expect((await mirror.request(`/v1/modules/${NETWORK}/versions`)).json().code).toBe('NO_MODULE_SERVICE')
   expect((await askAdmin(mirror, `/explain?address=${TOOL}&version=1.0.0`)).text).toContain('hashes are unsigned')
-  const findings = await examine({ set: [], cwd: mirror.folder, env: {}, isOffline: false, providers: [TOOL] })
+  const findings = await examine({ set: [], cwd: mirror.directory, env: {}, isOffline: false, providers: [TOOL] })
   expect(findings.filter(({ check }) => check.startsWith('origin'))).toMatchObject([{ verdict: 'ok' }])
 })
 

@@ -33,7 +33,7 @@ const as = (name: string) => ({ headers: { authorization: `Bearer ${tokenOf(name
 
 /** The versions that tfenv would find on the page. */
 async function listed(at: TestMirror, path = SITES.terraform): Promise<string[]> {
-  const page = (await at.ask(path)).body.toString()
+  const page = (await at.request(path)).body.toString()
   return [...new Set(page.match(/\d+\.\d+\.\d+(?:-(?:rc|beta|alpha|oci)-?\d*)?/g))]
 }
 
@@ -59,17 +59,17 @@ afterAll(() => opened.disposeAsync())
 describe('the mirrored vendor release sites', () => {
   test('program release files are served unchanged, and each archive is downloaded once', async () => {
     for (const { archive, sums, signature } of [terraform, terragrunt]) {
-      const responses = await Promise.all([archive, archive, sums, signature].map((path) => mirror.ask(path)))
+      const responses = await Promise.all([archive, archive, sums, signature].map((path) => mirror.request(path)))
       expect(responses.map(({ body }) => body)).toEqual(
         [archive, archive, sums, signature].map((path) => site.files.get(path)),
       )
       expect(site.requests.filter((path) => path === archive)).toHaveLength(1)
     }
-    expect((await mirror.ask(terraform.archive)).headers['content-type']).toBe('application/zip')
-    expect((await mirror.ask(terragrunt.archive)).headers['content-type']).toBe('application/octet-stream')
-    expect((await mirror.ask(`${terraform.sums}.72D7468F.sig`)).body).toEqual(site.files.get(terraform.signature))
-    expect((await mirror.ask(`${SITES.terragrunt}v1.0.6/terragrunt_windows_amd64.exe`)).status).toBe(200)
-    expect((await mirror.ask(`${terragrunt.archive}.zip`)).json().code).toBe('INVALID_ADDRESS')
+    expect((await mirror.request(terraform.archive)).headers['content-type']).toBe('application/zip')
+    expect((await mirror.request(terragrunt.archive)).headers['content-type']).toBe('application/octet-stream')
+    expect((await mirror.request(`${terraform.sums}.72D7468F.sig`)).body).toEqual(site.files.get(terraform.signature))
+    expect((await mirror.request(`${SITES.terragrunt}v1.0.6/terragrunt_windows_amd64.exe`)).status).toBe(200)
+    expect((await mirror.request(`${terragrunt.archive}.zip`)).json().code).toBe('INVALID_ADDRESS')
     expect((await operate(mirror, 'usage', 'terragrunt')).stdout).toContain('terragrunt 1.0.6')
     expect(mirror.logText).not.toContain('has no h1')
   })
@@ -77,21 +77,21 @@ describe('the mirrored vendor release sites', () => {
   test('program versions are listed newest first, with links that work with and without a trailing slash', async () => {
     expect(await listed(mirror)).toEqual(['1.11.0-rc1', '1.10.0', '1.9.8', '1.5.7'])
     for (const path of [SITES.tofu, SITES.tofu.slice(0, -1)]) {
-      const [, link = ''] = /href="(.*?)"/.exec((await mirror.ask(path)).body.toString()) ?? []
+      const [, link = ''] = /href="(.*?)"/.exec((await mirror.request(path)).body.toString()) ?? []
       expect(new URL(link, `https://m${path}`).pathname).toBe(`${SITES.tofu}v1.8.0/`)
     }
-    expect((await mirror.ask(`${SITES.tofu}v1.8.0/`)).body.toString()).toContain('"tofu_1.8.0_windows_amd64.zip"')
+    expect((await mirror.request(`${SITES.tofu}v1.8.0/`)).body.toString()).toContain('"tofu_1.8.0_windows_amd64.zip"')
   })
 
   test('index.json has the format that hc-install needs, and cosign files are served unchanged', async () => {
-    const index = await mirror.ask(`${SITES.terraform}1.9.8/index.json`)
+    const index = await mirror.request(`${SITES.terraform}1.9.8/index.json`)
     expect(index.headers['content-type']).toBe('application/json')
     expect(index.json()).toMatchObject({ version: '1.9.8', shasums_signature: 'terraform_1.9.8_SHA256SUMS.sig' })
     expect(index.json().builds[0].url).toBe(terraform.archive.replace('/releases/', 'https://'))
     const sums = `${SITES.tofu}v1.8.0/tofu_1.8.0_SHA256SUMS`
     site.files.set(`${sums}.pem`, Buffer.from('a certificate'))
-    expect((await mirror.ask(`${sums}.pem`)).body.toString()).toBe('a certificate')
-    expect((await mirror.ask(`${sums}.sig`)).status).toBe(404)
+    expect((await mirror.request(`${sums}.pem`)).body.toString()).toBe('a certificate')
+    expect((await mirror.request(`${sums}.sig`)).status).toBe(404)
   })
 
   test('an outage returns 502, a missing program version 404, and an exact version needs no version list', async () => {
@@ -100,17 +100,17 @@ describe('the mirrored vendor release sites', () => {
     down.files.set(SITES.terraform, 503).set(`${SITES.terraform}1.9.9/terraform_1.9.9_SHA256SUMS`, 503)
     await using other = await start({ programs: down.programs })
     const paths = ['1.9.8', '1.9.9', '1.9.10'].map((version) => archive.replaceAll('1.9.8', version))
-    expect(await Promise.all(paths.map(async (path) => (await other.ask(path)).status))).toEqual([200, 502, 404])
+    expect(await Promise.all(paths.map(async (path) => (await other.request(path)).status))).toEqual([200, 502, 404])
     expect(await listed(other)).toEqual(['1.9.8'])
   })
 
   test('program downloads are disabled until they are configured, and a reload can enable them', async () => {
     await using other = await startMirror({ origin })
     for (const path of [terraform.sums, SITES.terraform, KEY])
-      expect((await other.ask(path)).json().error).toContain('can add "programs: {}"')
-    expect((await other.ask('/v1/client')).json()).not.toHaveProperty('programs')
+      expect((await other.request(path)).json().error).toContain('can add "programs: {}"')
+    expect((await other.request('/v1/client')).json()).not.toHaveProperty('programs')
     await other.reload({ programs: site.programs })
-    expect((await other.ask(terraform.sums)).status).toBe(200)
+    expect((await other.request(terraform.sums)).status).toBe(200)
   })
 })
 
@@ -143,35 +143,36 @@ describe('a forgery at the release site', () => {
   ])('a program release with %s is rejected', async (_, version, code, forge) => {
     const release = await site.publish('tofu', version)
     await forge(release, version)
-    const response = await mirror.ask(release.archive)
+    const response = await mirror.request(release.archive)
     expect([response.status, response.json().code]).toEqual([502, code])
     expect(response.json().error).not.toContain('--accept')
   })
 
   test('if the vendor re-signs a changed release, the error shows the command that accepts the change', async () => {
     const { archive } = await site.publish('tofu', '2.1.0')
-    await mirror.ask(archive.replace(PLATFORM, 'windows_amd64'))
+    await mirror.request(archive.replace(PLATFORM, 'windows_amd64'))
     await site.publish('tofu', '2.1.0', { executable: Buffer.from('signed again') })
-    const [, command = ''] = /"terramirror (.* --accept)"/.exec(String((await mirror.ask(archive)).json().error)) ?? []
+    const [, command = ''] =
+      /"terramirror (.* --accept)"/.exec(String((await mirror.request(archive)).json().error)) ?? []
     expect(await operate(mirror, ...command.split(' '))).toMatchObject({ code: 0 })
-    expect((await mirror.ask(archive)).status).toBe(200)
+    expect((await mirror.request(archive)).status).toBe(200)
   })
 })
 
 describe('the separation of programs and providers', () => {
   test('programs are hidden from the provider protocols, and listed separately in the profile and catalog', async () => {
-    await mirror.ask(terraform.archive)
+    await mirror.request(terraform.archive)
     const paths = [
       `/providers/${TERRAFORM}/index.json`,
       `/providers/${TERRAFORM}/1.9.8/${PLATFORM}/x.zip`,
       `/v1/providers/${TERRAFORM}/versions`,
       `/v1/modules/${TERRAFORM}/aws/versions`,
     ]
-    for (const path of paths) expect((await mirror.ask(path)).json().code).toBe('ORIGIN_NOT_ALLOWED')
-    const profile = (await mirror.ask('/v1/client')).json()
+    for (const path of paths) expect((await mirror.request(path)).json().code).toBe('ORIGIN_NOT_ALLOWED')
+    const profile = (await mirror.request('/v1/client')).json()
     expect(profile).toMatchObject({ origins: origin.hosts, programs: ['terraform', 'tofu', 'terragrunt'] })
     expect((await visit(mirror, '/browse/providers')).text).not.toContain('hashicorp/terraform')
-    expect((await mirror.ask(`/browse/providers/${TERRAFORM}`)).status).toBe(404)
+    expect((await mirror.request(`/browse/providers/${TERRAFORM}`)).status).toBe(404)
     expect((await visit(mirror, '/browse/programs')).text).toMatch(/hashicorp\/terraform.*1\.9\.8.*Test Releases/s)
     expect((await visit(mirror, `/browse/programs/${TERRAFORM}`)).text).toContain('terramirror install terraform@1.9.8')
     const { open } = await signIn(mirror, await readToken(mirror))
@@ -193,15 +194,15 @@ describe('the separation of programs and providers', () => {
     const statuses = (name: string) =>
       Promise.all(
         [old, terraform.sums, terragrunt.archive, SITES.tofu].map(
-          async (path) => (await other.ask(path, as(name))).status,
+          async (path) => (await other.request(path, as(name))).status,
         ),
       )
     expect(await statuses('a')).toEqual([404, 404, 404, 404])
     expect(await statuses('b')).toEqual([200, 404, 200, 404])
-    expect((await other.ask('/v1/client', as('b'))).json().programs).toEqual(['terraform', 'terragrunt'])
+    expect((await other.request('/v1/client', as('b'))).json().programs).toEqual(['terraform', 'terragrunt'])
     const others = [old, `/t/${tokenOf('b')}${old}`, KEY]
-    expect(await Promise.all(others.map(async (path) => (await other.ask(path)).status))).toEqual([401, 200, 200])
-    expect((await other.ask(KEY)).body.toString()).toBe(site.key.asciiArmor)
+    expect(await Promise.all(others.map(async (path) => (await other.request(path)).status))).toEqual([401, 200, 200])
+    expect((await other.request(KEY)).body.toString()).toBe(site.key.asciiArmor)
   })
 })
 
@@ -210,7 +211,7 @@ test("a program's minimum age counts from its signature date, and pre-releases c
   await using other = await start({ policy: { minimumAgeFor: { terraform: '7d' }, preReleases: false } })
   expect(await listed(other)).toEqual(['1.9.8', '1.5.7'])
   expect(other.logText).toContain('its age is unknown')
-  const response = await other.ask(terraform.archive.replaceAll('1.9.8', '1.10.0'))
+  const response = await other.request(terraform.archive.replaceAll('1.9.8', '1.10.0'))
   expect([response.status, response.json().error]).toEqual([404, expect.stringMatching(/too new.*available on/)])
 })
 
@@ -261,7 +262,7 @@ describe('operator commands for programs', () => {
   })
 
   test('a sealed mirror imports a program only if its own trusted keys verify the signature', async () => {
-    await Promise.all([mirror.ask(terraform.archive), mirror.ask(terragrunt.archive)])
+    await Promise.all([mirror.request(terraform.archive), mirror.request(terragrunt.archive)])
     const file = join(laptop.root, 'programs.tar')
     expect(await operate(mirror, 'export', file, 'terraform', '1.9.8')).toMatchObject({ code: 0 })
     await using sealed = await start({ mode: 'sealed', programs: {} })
@@ -273,15 +274,15 @@ describe('operator commands for programs', () => {
     await sealed.reload({ mode: 'sealed', programs: site.programs })
     expect(await operate(sealed, 'import', file)).toMatchObject({ code: 0 })
     expect(await listed(sealed)).toEqual(['1.9.8'])
-    for (const path of Object.values(terraform)) expect((await sealed.ask(path)).body).toEqual(site.files.get(path))
-    expect((await sealed.ask(terragrunt.sums)).json().code).toBe('NOT_CACHED')
+    for (const path of Object.values(terraform)) expect((await sealed.request(path)).body).toEqual(site.files.get(path))
+    expect((await sealed.request(terragrunt.sums)).json().code).toBe('NOT_CACHED')
   })
 
   test('a mirror without programs imports them with a warning, and serves them once they are configured', async () => {
     const keys = { ...MAKER_KEYS }
     onTestFinished(() => void Object.assign(MAKER_KEYS, keys))
     Object.assign(MAKER_KEYS, { terraform: site.key.asciiArmor })
-    await mirror.ask(terraform.archive)
+    await mirror.request(terraform.archive)
     const file = join(laptop.root, 'unrequested.tar')
     await operate(mirror, 'export', file, 'terraform', '1.9.8')
     await using sealed = await start({ mode: 'sealed', programs: undefined })
@@ -291,14 +292,14 @@ describe('operator commands for programs', () => {
     })
     for (const command of [['verify'], ['export', `${file}.next`]])
       expect(await operate(sealed, ...command)).toMatchObject({ code: 0 })
-    expect((await sealed.ask(terraform.archive)).status).toBe(404)
+    expect((await sealed.request(terraform.archive)).status).toBe(404)
     await sealed.reload({ mode: 'sealed', programs: {} })
-    expect((await sealed.ask(terraform.archive)).status).toBe(200)
+    expect((await sealed.request(terraform.archive)).status).toBe(200)
   })
 
   test('an export in the layout of a network mirror has no programs', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await Promise.all([mirror.ask(terraform.archive), mirror.archive('acme/widget', '1.0.0', 'linux_amd64')])
+    await Promise.all([mirror.request(terraform.archive), mirror.archive('acme/widget', '1.0.0', 'linux_amd64')])
     const file = join(laptop.root, 'providers')
     expect(await operate(mirror, 'export', file, '--layout', 'mirror')).toMatchObject({ code: 0 })
     expect(await readdir(file)).toEqual([origin.hosts[0]])
@@ -307,7 +308,7 @@ describe('operator commands for programs', () => {
 
 test('doctor does not pick a cached program as its sample provider', async () => {
   await using other = await start()
-  expect((await other.ask(terraform.archive)).status).toBe(200)
+  expect((await other.request(terraform.archive)).status).toBe(200)
   const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })
   expect(await findCachedPackage(other.dataDir, log)).toBeUndefined()
 })

@@ -23,7 +23,7 @@ test.each([{}, { range: 'bytes=1-' }])(
     }
     subscribe(REQUESTS, onRequest)
     onTestFinished(() => void unsubscribe(REQUESTS, onRequest))
-    expect((await mirror.ask(path, { headers })).status).toBeLessThan(300)
+    expect((await mirror.request(path, { headers })).status).toBeLessThan(300)
     expect([...limits]).toEqual([0])
   },
 )

@@ -41,7 +41,7 @@ describe("an origin's rate limit", () => {
     clock.advance(10 * MINUTE)
     const limit = origin.fault({}, { status: 429, headers: { 'retry-after': '60' } })
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
 
     const expectOnlyCachedServed = async (): Promise<void> => {
       for (const response of [
@@ -62,7 +62,7 @@ describe("an origin's rate limit", () => {
     await expectOnlyCachedServed()
     clock.advance(20_000)
     await expectOnlyCachedServed()
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
     expect(mirror.logText).toContain('upstream 429')
 
     limit.clear()
@@ -79,7 +79,7 @@ describe("an origin's rate limit", () => {
       expect([archive.status, archive.json().code]).toEqual([503, 'UPSTREAM_RATE_LIMITED'])
       expect(Number(archive.headers['retry-after'])).toBeLessThanOrEqual(3)
     }
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
     limit.clear()
     clock.advance(301_000)
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
@@ -103,7 +103,7 @@ describe("an origin's rate limit", () => {
         expect([response.status, response.json().upstream_status]).toEqual([503, behavior.status])
         expect(Number(response.headers['retry-after'])).toBeLessThanOrEqual(3)
       }
-      expect(limit.struck).toBe(1)
+      expect(limit.hitCount).toBe(1)
     },
   )
 
@@ -111,7 +111,7 @@ describe("an origin's rate limit", () => {
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'versions', times: 2 }, { status: 429 })
     expect((await mirror.index('acme/widget')).status).toBe(200)
-    expect(limit.struck).toBe(2)
+    expect(limit.hitCount).toBe(2)
   })
 
   test('a rate limit at one host does not affect another host', async () => {
@@ -141,7 +141,7 @@ describe.concurrent('waiting out a rate limit', () => {
     await using mirror = await startMirror({ origin })
     const limit = origin.fault({ kind: 'archive', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
   })
 
   test("an archive request waits out a rate limit on the archive's download metadata", async ({ expect }) => {
@@ -155,7 +155,7 @@ describe.concurrent('waiting out a rate limit', () => {
     hanging.clear()
     const limit = origin.fault({ kind: 'download', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
     expect((await mirror.archive('acme/widget', '1.0.0', 'windows_amd64')).status).toBe(200)
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
   })
 
   test('a warm job waits out a rate limit that is too long for clients', async ({ expect }) => {
@@ -165,7 +165,7 @@ describe.concurrent('waiting out a rate limit', () => {
     const body = { providers: [{ source: `${HOST}/acme/widget`, version: '1.0.0' }], platforms: ['linux_amd64'] }
     const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
     await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
-    expect(limit.struck).toBe(1)
+    expect(limit.hitCount).toBe(1)
   })
 })
 

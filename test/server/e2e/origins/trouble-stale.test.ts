@@ -71,7 +71,7 @@ describe.concurrent('stale responses while an origin hangs', () => {
     const hanging = origin.fault({}, { hang: true })
     const responses = await Promise.all(Array.from({ length: 30 }, () => mirror.index('acme/widget')))
     for (const response of responses) expect(response.headers['terramirror-cache']).toBe('stale')
-    expect(hanging.struck).toBe(1)
+    expect(hanging.hitCount).toBe(1)
   })
 
   test('a refresh that finishes after the stale response was sent still updates the cache', async ({ expect }) => {
@@ -90,7 +90,7 @@ describe.concurrent('stale responses while an origin hangs', () => {
     await origin.until(() => origin.inFlight === 0)
     await expect.poll(async () => (await mirror.index('acme/late')).headers['terramirror-cache']).toBe('hit')
     expect((await mirror.index('acme/late')).json()).toEqual({ versions: { '1.0.0': {}, '1.1.0': {} } })
-    expect(slow.struck).toBe(1)
+    expect(slow.hitCount).toBe(1)
   })
 })
 

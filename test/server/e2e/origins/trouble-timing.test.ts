@@ -144,6 +144,6 @@ test("an origin request that outlasts the client's deadline is sent once, and a 
     expect((await request()).status).toBe(504)
     await expect.poll(async () => (await request()).status).toBe(200)
   }
-  expect(slow.struck).toBe(origin.count('versions') + origin.count('download') + 2)
+  expect(slow.hitCount).toBe(origin.count('versions') + origin.count('download') + 2)
   expect([origin.count('versions'), origin.count('download')]).toEqual([1, 4])
 })

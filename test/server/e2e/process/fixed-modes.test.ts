@@ -24,7 +24,7 @@ test('the mirror serves from a volume that rejects chmod, and warns that its sta
 
   await using origin = await startOrigin()
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-  await using mirror = await startMirror({ origin, folder: temp.path })
+  await using mirror = await startMirror({ origin, directory: temp.path })
   await mirror.restart()
   expect((await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
   expect(mirror.logText).toContain('chmod has no effect on this volume')

@@ -288,8 +288,8 @@ describe('secrets in requests to the mirror', () => {
     const responses = [
       await mirror.index('user:planted-password@registry.example.test/acme/widget'),
       await mirror.index(`${encodeURIComponent('planted:planted@')}${HOST}/acme/widget`),
-      await mirror.ask(`/providers/${HOST}/acme/widget/index.json?access_token=planted-query`),
-      await mirror.ask('/v1/providers/planted/widget/versions?access_token=planted-query'),
+      await mirror.request(`/providers/${HOST}/acme/widget/index.json?access_token=planted-query`),
+      await mirror.request('/v1/providers/planted/widget/versions?access_token=planted-query'),
     ]
     expect(responses.map(({ status }) => status)).toEqual([400, 400, 404, 404])
     await expectNoSecret(mirror, responses)
@@ -308,7 +308,7 @@ describe('secrets in requests to the mirror', () => {
       await askAdmin(mirror, '/warm?wait=true', { method: 'POST', body: { configuration } }),
       await operate(mirror, 'explain', address),
       await operate(mirror, 'verify', address),
-      await operate(mirror, 'export', join(mirror.folder, 'none.tar'), address),
+      await operate(mirror, 'export', join(mirror.directory, 'none.tar'), address),
       await readFile(join(mirror.dataDir, 'state', 'journals', 'audit.ndjson'), 'utf8'),
     ]
     expect(JSON.stringify([results, mirror.logText]).match(/.{0,80}planted-/g)).toBeNull()

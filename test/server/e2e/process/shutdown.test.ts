@@ -40,7 +40,7 @@ async function spawnOnReservedPort(): Promise<SpawnedMirror> {
 
 async function untilConnectionRefused(mirror: SpawnedMirror): Promise<void> {
   const probe = () =>
-    mirror.ask('/readyz').then(
+    mirror.request('/readyz').then(
       () => 'answered',
       (error: NodeJS.ErrnoException) => error.code,
     )
@@ -57,7 +57,7 @@ async function assertReleased(mirror: SpawnedMirror): Promise<void> {
 describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('graceful shutdown on %s', (name) => {
   test('the mirror finishes running downloads, refuses new connections, and then exits with 0', async () => {
     await using mirror = await spawnOnReservedPort()
-    await mirror.ask(archivePath(mirror))
+    await mirror.request(archivePath(mirror))
     using agent = new DisposableAgent({ keepAlive: true })
     const downloads = [
       await openDownload(mirror, archivePath(mirror)),
@@ -141,7 +141,7 @@ test.each<[NodeJS.Signals, NodeJS.Signals]>([
   ['SIGTERM', 'SIGINT'],
 ])('a second signal (%s, then %s) ends the process immediately, even during downloads', async (first, second) => {
   await using mirror = await spawnOnReservedPort()
-  await mirror.ask(archivePath(mirror))
+  await mirror.request(archivePath(mirror))
   const download = await openDownload(mirror, archivePath(mirror))
   await download.until(1)
   download.pause()
@@ -158,7 +158,7 @@ test.each<NodeJS.Signals>(['SIGINT', 'SIGTERM'])(
   'a %s that npm forwards a second time still lets running downloads finish',
   async (name) => {
     await using mirror = await spawnOnReservedPort()
-    await mirror.ask(archivePath(mirror))
+    await mirror.request(archivePath(mirror))
     const download = await openDownload(mirror, archivePath(mirror))
     await download.until(1)
     download.pause()
@@ -173,10 +173,10 @@ test.each<NodeJS.Signals>(['SIGINT', 'SIGTERM'])(
 
 test('a restarted mirror serves its cached archives', async () => {
   await using mirror = await spawnOnReservedPort()
-  await mirror.ask(archivePath(mirror))
+  await mirror.request(archivePath(mirror))
   await mirror.restart()
   await origin.stop()
-  const response = await mirror.ask(archivePath(mirror))
+  const response = await mirror.request(archivePath(mirror))
   await origin.start()
   expect(sha256(response.body)).toBe(archive.sha256)
 })
@@ -184,14 +184,14 @@ test('a restarted mirror serves its cached archives', async () => {
 describe('events that must not stop the mirror', () => {
   test('the mirror and a running download continue after the reader of the log exits', async () => {
     await using mirror = await spawnOnReservedPort()
-    await mirror.ask(archivePath(mirror))
+    await mirror.request(archivePath(mirror))
     const download = await openDownload(mirror, archivePath(mirror))
     await download.until(1)
     download.pause()
     mirror.child.stdout?.destroy()
     mirror.child.stderr?.destroy()
     // Each request writes a log line to the closed pipe.
-    for (let count = 0; count < 3; count++) expect((await mirror.ask('/healthz')).status).toBe(200)
+    for (let count = 0; count < 3; count++) expect((await mirror.request('/healthz')).status).toBe(200)
     expect((await mirror.index(PROVIDER)).status).toBe(200)
     download.resume()
     expect(await download.end).toEqual({ bytes: archive.body.size, sha256: archive.sha256, complete: true })
@@ -202,6 +202,6 @@ describe('events that must not stop the mirror', () => {
     await using mirror = await spawnOnReservedPort()
     mirror.child.kill('SIGHUP')
     await expect.poll(() => mirror.logText).toContain('reloaded the configuration')
-    expect((await mirror.ask('/healthz')).status).toBe(200)
+    expect((await mirror.request('/healthz')).status).toBe(200)
   })
 })

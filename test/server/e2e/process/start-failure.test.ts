@@ -70,13 +70,13 @@ function assertOneLine({ code, stdout, stderr }: Run, ...expected: (string | Reg
 test("a second mirror on the same data directory fails with the first one's PID, and the first keeps running", async () => {
   await using origin = await startOrigin()
   await using first = await spawnMirror({ origin })
-  const second = await run(['serve', '--config', join(first.folder, 'config.yaml')])
+  const second = await run(['serve', '--config', join(first.directory, 'config.yaml')])
   const lines = second.stderr.split('\n').filter((line) => !line.startsWith('{'))
   assertOneLine({ ...second, stderr: lines.join('\n') }, `process ${first.child.pid} on `, join(first.dataDir, 'lock'))
-  expect((await first.ask('/readyz')).status).toBe(200)
+  expect((await first.request('/readyz')).status).toBe(200)
   await first.kill()
   await first.start()
-  expect((await first.ask('/readyz')).status).toBe(200)
+  expect((await first.request('/readyz')).status).toBe(200)
 })
 
 test('a second mirror that shares only the state directory also fails to start', async () => {

@@ -28,7 +28,7 @@ async function install(mirror: TestMirror, provider: string, version: string, pl
   const document = await mirror.version(provider, version)
   const { url } = document.json().archives[platform]
   const path = `/providers/${provider}/${encodeURIComponent(version)}.json`
-  const archive = await mirror.ask(new URL(url, new URL(path, mirror.url)).pathname)
+  const archive = await mirror.request(new URL(url, new URL(path, mirror.url)).pathname)
   return { index, document, url, archive }
 }
 
@@ -61,8 +61,8 @@ describe('names that look like versions or platforms', () => {
     expect(url).toContain('%2B')
     const bytes = await release.package('linux_amd64').bytes()
     expect(archive.body.equals(bytes)).toBe(true)
-    expect((await mirror.ask(`/providers/${HOST}/acme/built/1.1.0+b1.json`)).status).toBe(200)
-    const literal = await mirror.ask(`/providers/${HOST}/acme/built/1.1.0+b1/linux_amd64/any-name.zip`)
+    expect((await mirror.request(`/providers/${HOST}/acme/built/1.1.0+b1.json`)).status).toBe(200)
+    const literal = await mirror.request(`/providers/${HOST}/acme/built/1.1.0+b1/linux_amd64/any-name.zip`)
     expect(literal.body.equals(bytes)).toBe(true)
     expect(origin.count('archive acme/built')).toBe(1)
   })
@@ -133,7 +133,7 @@ describe('a request with the wrong protocol or path', () => {
     '/anything/else',
   ]
   test.each(paths)('%s returns 404 with the correct base URL', async (path) => {
-    const response = await shared.ask(path)
+    const response = await shared.request(path)
     expect(response.status).toBe(404)
     expect(response.json().code).toBe('ROUTE_NOT_FOUND')
     const base = /versions$|download/.test(path) ? 'v1/providers/REGISTRY/' : 'providers/'
@@ -153,9 +153,9 @@ describe('a request with the wrong protocol or path', () => {
       origin,
       config: { listen: { port }, admin: { listen: { port: 0 } }, publicUrl },
     })
-    expect((await mirror.ask('/acme/widget/index.json')).json().base_url).toBe(`${publicUrl}providers/`)
+    expect((await mirror.request('/acme/widget/index.json')).json().base_url).toBe(`${publicUrl}providers/`)
     const registryBase = `${publicUrl}v1/providers/REGISTRY/`
-    expect((await mirror.ask('/v1/providers/acme/widget/versions')).json().base_url).toBe(registryBase)
+    expect((await mirror.request('/v1/providers/acme/widget/versions')).json().base_url).toBe(registryBase)
   })
 })
 
@@ -180,7 +180,7 @@ describe('host and address normalization', () => {
     async (host) => {
       await origin.publish({ provider: `${HOST_WITH_PORT}/acme/widget`, version: '1.0.0' })
       await using mirror = await startMirror({ origin })
-      const response = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
+      const response = await mirror.request(`/providers/${host}/acme/widget/index.json`)
       expect(response.json()).toEqual({ versions: { '1.0.0': {} } })
       expect(origin.requests.map(({ headers }) => headers.host)).toEqual([HOST_WITH_PORT, HOST_WITH_PORT])
     },
@@ -190,7 +190,7 @@ describe('host and address normalization', () => {
     await origin.publish({ provider: 'acme/default', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const host of [HOST, `${HOST}:443`, `${HOST}%3A0443`]) {
-      expect((await mirror.ask(`/providers/${host}/acme/default/index.json`)).status).toBe(200)
+      expect((await mirror.request(`/providers/${host}/acme/default/index.json`)).status).toBe(200)
     }
     expect(origin.count('versions acme/default')).toBe(1)
   })
@@ -199,7 +199,7 @@ describe('host and address normalization', () => {
     await origin.publish({ provider: `${PUNYCODE_HOST}/acme/widget`, version: '1.0.0' })
     await using mirror = await startMirror({ origin })
     for (const host of [PUNYCODE_HOST, 'b%C3%BCcher.example', 'B%C3%9CCHER.example', 'XN--BCHER-KVA.Example']) {
-      const response = await mirror.ask(`/providers/${host}/acme/widget/index.json`)
+      const response = await mirror.request(`/providers/${host}/acme/widget/index.json`)
       expect(response.json()).toEqual({ versions: { '1.0.0': {} } })
     }
     expect(origin.count(`versions ${PUNYCODE_HOST}/acme/widget`)).toBe(1)

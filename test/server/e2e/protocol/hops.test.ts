@@ -41,7 +41,7 @@ test.each([
   '/v1/providers/registry.example.test/acme/other/1.0.0/archives/linux_amd64/other.zip',
   `/v1/providers/registry.example.test/acme/other/1.0.0/checksums/${'0'.repeat(64)}/SHA256SUMS`,
 ])('a request that loops back to the same mirror returns 508 without contacting the origin (%s)', async (path) => {
-  const response = await mirror.ask(path, { headers: { 'Terramirror-Hops': `other, ${instanceId}, third` } })
+  const response = await mirror.request(path, { headers: { 'Terramirror-Hops': `other, ${instanceId}, third` } })
   expect(response.status).toBe(508)
   expect(response.json()).toMatchObject({ code: 'MIRROR_LOOP' })
   expect(response.json().error).toContain(`other -> ${instanceId} -> third`)

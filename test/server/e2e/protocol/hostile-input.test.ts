@@ -112,7 +112,7 @@ describe('hostile request paths', () => {
   async function expectRejected(paths: readonly string[]): Promise<void> {
     origin.reset()
     for (const path of paths) {
-      const response = await mirror.ask(path)
+      const response = await mirror.request(path)
       expect({ path, status: response.status }).toEqual({ path, status: 400 })
       expect(response.json()).toMatchObject({ code: 'HOSTILE_INPUT', request_id: response.headers['x-request-id'] })
       expect(response.body.toString()).not.toContain('password')
@@ -140,13 +140,13 @@ describe('malformed HTTP requests', () => {
     origin.reset()
     expect(await sendRaw(head)).toMatch(/^HTTP\/1\.1 400 /)
     expect(origin.connections).toBe(0)
-    expect((await mirror.ask('/healthz')).status).toBe(200)
+    expect((await mirror.request('/healthz')).status).toBe(200)
   })
 
   test('headers of more than 16 kB return 431, and the mirror stays healthy', async () => {
     const head = `GET /healthz HTTP/1.1\r\nHost: localhost\r\nX-Long: ${'x'.repeat(40_000)}\r\n\r\n`
     expect(await sendRaw(head)).toMatch(/^HTTP\/1\.1 431 /)
-    expect((await mirror.ask('/healthz')).status).toBe(200)
+    expect((await mirror.request('/healthz')).status).toBe(200)
   })
 })
 

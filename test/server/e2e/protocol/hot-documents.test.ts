@@ -124,7 +124,7 @@ describe('invalidation of the in-memory response cache', () => {
 })
 
 test('only OpenTofu 1.10 and 1.11 get no h1, and no cache mixes the responses', async () => {
-  await mirror.ask(`/v1${PROVIDER}/1.0.0/hashes/linux_amd64`)
+  await mirror.request(`/v1${PROVIDER}/1.0.0/hashes/linux_amd64`)
   const onlyZh = ['OpenTofu/1.10.0-rc1', 'OpenTofu/1.11.5 my-pipeline/2']
   const others = ['OpenTofu/1.9.1', 'OpenTofu/1.12.0', 'OpenTofu/1.100.0', 'Terraform/1.11.4 OpenTofu/1.11.5', 'curl/8']
   const tags = new Set<unknown>()

@@ -45,9 +45,9 @@ describe('health', () => {
     await using mirror = await startMirror({ origin: lost })
     await lost.stop()
     expect((await mirror.index('acme/widget')).status).toBe(502)
-    const health = await mirror.ask('/healthz')
+    const health = await mirror.request('/healthz')
     expect([health.status, health.json()]).toEqual([200, { status: 'ok' }])
-    const ready = await mirror.ask('/readyz')
+    const ready = await mirror.request('/readyz')
     expect([ready.status, ready.json()]).toEqual([200, { status: 'ready' }])
   })
 
@@ -56,8 +56,8 @@ describe('health', () => {
     origin.fault({}, { hang: true })
     const hanging = mirror.index('acme/widget').catch(() => undefined)
     await origin.until(() => origin.inFlight > 0)
-    expect((await mirror.ask('/healthz')).status).toBe(200)
-    expect((await mirror.ask('/readyz')).status).toBe(200)
+    expect((await mirror.request('/healthz')).status).toBe(200)
+    expect((await mirror.request('/readyz')).status).toBe(200)
     expect(origin.inFlight).toBeGreaterThan(0)
     await origin.stop()
     await hanging
@@ -69,7 +69,7 @@ describe('metrics', () => {
   test('metrics use the Prometheus text format, with TYPE and HELP lines and known prefixes', async () => {
     await using mirror = await startMirror({ origin })
     await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
-    const response = await mirror.ask('/metrics')
+    const response = await mirror.request('/metrics')
     expect(response.status).toBe(200)
     expect(response.headers['content-type']).toMatch(/^text\/plain; version=0\.0\.4/)
     const text = response.body.toString()
@@ -193,7 +193,7 @@ describe('metrics', () => {
     const requestAll = async (paths: string[]): Promise<void> => {
       const queue = [...paths]
       const worker = async (): Promise<void> => {
-        for (let path = queue.pop(); path !== undefined; path = queue.pop()) await mirror.ask(path)
+        for (let path = queue.pop(); path !== undefined; path = queue.pop()) await mirror.request(path)
       }
       await Promise.all(Array.from({ length: 32 }, worker))
     }
@@ -224,9 +224,9 @@ describe('the log', () => {
       await mirror.version('ACME/widget', '1.0.0'),
       await mirror.archive('acme/widget', '1.0.0', 'linux_amd64'),
       await mirror.archive('acme/widget', '1.0.0', 'linux_amd64', { method: 'HEAD' }),
-      await mirror.ask('/v1/providers/acme/widget/versions'),
-      await mirror.ask('/providers/%00/acme/widget/index.json'),
-      await mirror.ask('/healthz', { method: 'DELETE' }),
+      await mirror.request('/v1/providers/acme/widget/versions'),
+      await mirror.request('/providers/%00/acme/widget/index.json'),
+      await mirror.request('/healthz', { method: 'DELETE' }),
     ]
     const provider = `${HOST}/acme/widget`
     const archive = { route: ROUTES.archive, provider, version: '1.0.0', platform: 'linux_amd64' }
@@ -251,10 +251,10 @@ describe('the log', () => {
 
   test("the log never contains a request's raw path or query", async () => {
     await using mirror = await startMirror({ origin, config: { log: { format: 'json', level: 'trace' } } })
-    await mirror.ask('/providers/planted-path/x?token=planted-query')
-    await mirror.ask(`/providers/${HOST}/acme/widget/index.json?token=planted-query`)
-    await mirror.ask('/providers/planted%00path/x/y/index.json')
-    await mirror.ask('/healthz?token=planted-query', { method: 'POST' })
+    await mirror.request('/providers/planted-path/x?token=planted-query')
+    await mirror.request(`/providers/${HOST}/acme/widget/index.json?token=planted-query`)
+    await mirror.request('/providers/planted%00path/x/y/index.json')
+    await mirror.request('/healthz?token=planted-query', { method: 'POST' })
     await requestLines(mirror, 4)
     expect(mirror.logText).not.toContain('planted')
   })
@@ -278,7 +278,7 @@ describe('the log', () => {
     await origin.publish({ provider: 'acme/c', version: '1.0.0' })
     const sums = origin.fault({ kind: 'sums', provider: 'acme/c' }, { drop: true })
     expect((await mirror.version('acme/c', '1.0.0')).status).toBe(502)
-    expect(sums.struck).toBeGreaterThan(0)
+    expect(sums.hitCount).toBeGreaterThan(0)
     const sumsUrl = `https://${HOST}/releases/${HOST}/acme/c/1.0.0/terraform-provider-c_1.0.0_SHA256SUMS`
     await warned(sumsUrl, { code: 'UPSTREAM_UNREACHABLE' })
   })

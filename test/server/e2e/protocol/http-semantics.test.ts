@@ -46,7 +46,7 @@ describe('methods', () => {
     '%s returns 405 with an Allow header on every path, without contacting the origin',
     async (method) => {
       for (const path of paths) {
-        const response = await mirror.ask(path, { method })
+        const response = await mirror.request(path, { method })
         expect(response.status).toBe(405)
         expect(response.headers.allow).toBe('GET, HEAD')
         expect(response.json()).toMatchObject({
@@ -75,8 +75,8 @@ describe('HEAD requests', () => {
     ['/readyz', '/readyz'],
   ]
   test.each(paths)('HEAD returns the same status and headers as GET, without a body, for %s', async (_what, path) => {
-    const whole = await mirror.ask(path)
-    const head = await mirror.ask(path, { method: 'HEAD' })
+    const whole = await mirror.request(path)
+    const head = await mirror.request(path, { method: 'HEAD' })
     expect(head.status).toBe(whole.status)
     expect(head.headers['content-type']).toBe(whole.headers['content-type'])
     expect(head.body).toHaveLength(0)
@@ -88,7 +88,7 @@ describe('HEAD requests', () => {
   })
 
   test('HEAD /metrics returns 200 without a body', async () => {
-    const head = await mirror.ask('/metrics', { method: 'HEAD' })
+    const head = await mirror.request('/metrics', { method: 'HEAD' })
     expect(head.status).toBe(200)
     expect(head.headers['content-type']).toMatch(/^text\/plain/)
     expect(head.body).toHaveLength(0)
@@ -102,7 +102,7 @@ describe('HEAD requests', () => {
     expect(head.headers['content-type']).toBe('application/zip')
     expect(head.headers['content-length']).toBeUndefined()
     expect(head.headers['accept-ranges']).toBeUndefined()
-    await origin.until(() => slow.struck === 1)
+    await origin.until(() => slow.hitCount === 1)
 
     const second = await mirror.archive('acme/cold', '1.0.0', PLATFORM, { method: 'HEAD' })
     expect(second.headers['terramirror-cache']).toBe('coalesced')

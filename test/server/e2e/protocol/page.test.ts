@@ -34,13 +34,13 @@ afterAll(async () => {
 })
 
 async function page(path = '/', headers: Record<string, string> = BROWSER): Promise<string> {
-  return (await mirror.ask(path, { headers })).body.toString()
+  return (await mirror.request(path, { headers })).body.toString()
 }
 
 describe('the page at /', () => {
   test('the setup page is served for any Accept header, with the requested URL in its examples', async () => {
     for (const headers of [BROWSER, ...CLIENTS]) {
-      const response = await mirror.ask('/', { headers })
+      const response = await mirror.request('/', { headers })
       expect(response.status).toBe(200)
       expect(response.headers['content-type']).toBe(PAGE)
       expect(response.body.toString()).toContain(`url = &quot;${mirror.url}providers/&quot;`)
@@ -48,7 +48,7 @@ describe('the page at /', () => {
   })
 
   test('the setup page has restrictive security headers', async () => {
-    const { headers } = await mirror.ask('/')
+    const { headers } = await mirror.request('/')
     expect(headers['content-security-policy']).toMatch(/^default-src 'none'; .*frame-ancestors 'none'$/)
     expect(headers).toMatchObject({
       'x-content-type-options': 'nosniff',
@@ -60,9 +60,9 @@ describe('the page at /', () => {
 
   test('HEAD returns the same status and headers as GET for pages and the CA file', async () => {
     for (const path of ['/', '/ca.pem', '/docs/limits.md', '/v1/providers/', '/browse/providers']) {
-      const get = () => mirror.ask(path, { headers: BROWSER })
+      const get = () => mirror.request(path, { headers: BROWSER })
       const before = await get()
-      const head = await mirror.ask(path, { headers: BROWSER, method: 'HEAD' })
+      const head = await mirror.request(path, { headers: BROWSER, method: 'HEAD' })
       // A page changes once, when the mirror has measured its cache after the start.
       const whole = before.headers['content-length'] === head.headers['content-length'] ? before : await get()
       expect([head.status, head.body.length]).toEqual([whole.status, 0])
@@ -76,7 +76,7 @@ describe('the page at /', () => {
   test.each(['evil.example/"><script>', '<b>.example', 'a!b.example', 'user@evil.example', 'x'.repeat(300), '[::1'])(
     'the setup page does not echo the invalid Host header %s',
     async (host) => {
-      const response = await mirror.ask('/', { headers: { ...BROWSER, host } })
+      const response = await mirror.request('/', { headers: { ...BROWSER, host } })
       expect(response.body.toString()).not.toContain(host.slice(0, 200))
       expect(response.body.toString()).not.toContain('evil.example')
     },
@@ -94,12 +94,12 @@ describe('the page at /', () => {
 describe('a path at which nothing is served', () => {
   const paths = ['/providers/x', '/v1/providers/', '/registry.example.test/acme/widget/index.json', '/x-secret-x']
   test.each(paths)('%s returns 404, as HTML to browsers and as JSON to other clients', async (path) => {
-    const shown = await mirror.ask(path, { headers: BROWSER })
+    const shown = await mirror.request(path, { headers: BROWSER })
     expect([shown.status, shown.headers['content-type'], shown.headers.vary]).toEqual([404, PAGE, 'Accept'])
     expect(shown.body.toString()).toContain(`<code>${mirror.url}providers/</code>`)
     expect(shown.body.toString()).not.toContain('x-secret-x')
     for (const headers of CLIENTS) {
-      const response = await mirror.ask(path, { headers })
+      const response = await mirror.request(path, { headers })
       expect([response.status, response.headers['content-type']]).toEqual([404, 'application/json'])
       expect(response.json()).toMatchObject({ code: 'ROUTE_NOT_FOUND', base_url: `${mirror.url}providers/` })
     }
@@ -120,14 +120,14 @@ describe('a path at which nothing is served', () => {
   })
 
   test('errors of protocol routes are JSON even for browsers', async () => {
-    const response = await mirror.ask('/providers/elsewhere.example/acme/widget/index.json', { headers: BROWSER })
+    const response = await mirror.request('/providers/elsewhere.example/acme/widget/index.json', { headers: BROWSER })
     expect([response.status, response.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
   })
 })
 
 describe('/ca.pem', () => {
   test("/ca.pem contains only the mirror's CA certificate, whose fingerprint is on the setup page", async () => {
-    const response = await mirror.ask('/ca.pem')
+    const response = await mirror.request('/ca.pem')
     expect([response.status, response.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
     const text = response.body.toString()
     expect(text).toMatch(/^-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n$/)
@@ -139,15 +139,15 @@ describe('/ca.pem', () => {
 
   test('/ca.pem returns 404 if the mirror has no CA', async () => {
     await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-    const response = await plain.ask('/ca.pem')
+    const response = await plain.request('/ca.pem')
     expect([response.status, response.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
-    expect((await plain.ask('/')).body.toString()).toContain('This address is plain http.')
+    expect((await plain.request('/')).body.toString()).toContain('This address is plain http.')
   })
 })
 
 describe('/ca-bundle.pem', () => {
   test("/ca-bundle.pem has the public roots and the mirror's CA, and matches trust/ca-bundle.pem", async () => {
-    const response = await mirror.ask('/ca-bundle.pem')
+    const response = await mirror.request('/ca-bundle.pem')
     expect([response.status, response.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
     const text = response.body.toString()
     expect(text).toContain(mirror.caPem.trim())
@@ -158,7 +158,7 @@ describe('/ca-bundle.pem', () => {
   test.runIf(runsAsRoot())(
     'other local users can read trust/ca-bundle.pem, but cannot list the data directory',
     async () => {
-      await chmod(mirror.folder, 0o755)
+      await chmod(mirror.directory, 0o755)
       const nobody = { uid: 65_534, gid: 65_534, encoding: 'utf8' } as const
       const file = join(mirror.dataDir, 'trust', 'ca-bundle.pem')
       expect(execFileSync('cat', [file], nobody)).toContain(mirror.caPem.trim())
@@ -168,7 +168,7 @@ describe('/ca-bundle.pem', () => {
 
   test('/ca-bundle.pem returns 404 if the mirror has no CA', async () => {
     await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
-    expect((await plain.ask('/ca-bundle.pem')).status).toBe(404)
+    expect((await plain.request('/ca-bundle.pem')).status).toBe(404)
   })
 })
 
@@ -179,7 +179,7 @@ describe('/docs/', () => {
     const links = [...(await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)">([^<]+)</g)]
     expect(links.length).toBeGreaterThan(5)
     for (const [, path = '', title = ''] of links) {
-      const response = await mirror.ask(`/${path}`)
+      const response = await mirror.request(`/${path}`)
       expect([response.status, response.headers['content-type']]).toEqual([200, 'text/plain; charset=utf-8'])
       expect(response.body.toString()).toBe(await readFile(new URL(path.slice('docs/'.length), manual), 'utf8'))
       expect(response.body.toString()).toMatch(new RegExp(`^# ${title}\n`))
@@ -196,7 +196,7 @@ describe('/docs/', () => {
     }
     expect([...reached]).toEqual(expect.arrayContaining(['/docs/install.md', '/docs/policies.md']))
     for (const path of reached) {
-      const { status, body } = await mirror.ask(path)
+      const { status, body } = await mirror.request(path)
       expect([path, status, body.toString()]).toEqual([path, 200, await readFile(new URL(`..${path}`, manual), 'utf8')])
     }
   })
@@ -206,14 +206,14 @@ describe('/docs/', () => {
     ['/docs/README.md', '../README.md'],
     ['/docs/', '../README.md'],
   ])('links to the former page %s lead to %s', async (path, current) => {
-    const { status, body } = await mirror.ask(path)
+    const { status, body } = await mirror.request(path)
     expect([status, body.toString()]).toEqual([200, await readFile(new URL(current, manual), 'utf8')])
   })
 
   test.each(['package.json', 'nothing.md', 'adr', '..%2fpackage.json', 'limits.md/', 'constructor'])(
     '/docs/%s is not served',
     async (name) => {
-      expect((await mirror.ask(`/docs/${name}`)).status).toBeOneOf([400, 404])
+      expect((await mirror.request(`/docs/${name}`)).status).toBeOneOf([400, 404])
     },
   )
 })
@@ -227,7 +227,7 @@ describe.skipIf(missing)("the setup page's script with the real terraform", () =
     const providers = { widget: { source: 'registry.example.test/acme/widget' } }
     const runner = ['bash', '-euc', `${lines.join('\n')}\n"$@"`, 'job']
     await using workspace = await createWorkspace({ providers, cliConfig: '', runner })
-    await writeFile(join(workspace.dir, 'ca.pem'), (await mirror.ask('/ca.pem')).body)
+    await writeFile(join(workspace.dir, 'ca.pem'), (await mirror.request('/ca.pem')).body)
     const run = await workspace.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await workspace.installed()).toEqual([expect.stringContaining('acme/widget/1.0.0/')])

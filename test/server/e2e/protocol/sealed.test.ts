@@ -27,7 +27,7 @@ beforeAll(async () => {
   await origin.publish({ provider: CACHED, version: '1.2.0' })
   await origin.publish({ provider: 'acme/listed', version: '1.0.0' })
   {
-    await using online = await startMirror({ origin, folder: directory })
+    await using online = await startMirror({ origin, directory })
     for (const response of [
       await online.index(CACHED),
       await online.index('acme/listed'),
@@ -40,7 +40,7 @@ beforeAll(async () => {
     }
   }
   clock = new TestClock()
-  mirror = await startMirror({ origin, folder: directory, now: clock.now, config: { mode: 'sealed' } })
+  mirror = await startMirror({ origin, directory, now: clock.now, config: { mode: 'sealed' } })
 })
 beforeEach(() => origin.reset())
 afterAll(async () => {
@@ -108,14 +108,14 @@ describe('a sealed mirror, which never contacts an origin', () => {
     expectNoOriginTraffic(async () => {
       expect((await mirror.index('elsewhere.example/acme/widget')).json().code).toBe('ORIGIN_NOT_ALLOWED')
       expect((await mirror.index('127.0.0.1/acme/widget')).status).toBe(400)
-      expect((await mirror.ask('/v1/providers/acme/widget/versions')).json().code).toBe('ROUTE_NOT_FOUND')
-      expect((await mirror.ask('/healthz', { method: 'POST' })).status).toBe(405)
+      expect((await mirror.request('/v1/providers/acme/widget/versions')).json().code).toBe('ROUTE_NOT_FOUND')
+      expect((await mirror.request('/healthz', { method: 'POST' })).status).toBe(405)
     }))
 
   test('a sealed mirror reports healthy and ready, with no origin requests in its metrics', () =>
     expectNoOriginTraffic(async () => {
-      expect((await mirror.ask('/healthz')).status).toBe(200)
-      expect((await mirror.ask('/readyz')).json()).toEqual({ status: 'ready' })
+      expect((await mirror.request('/healthz')).status).toBe(200)
+      expect((await mirror.request('/readyz')).json()).toEqual({ status: 'ready' })
       expect(await mirror.metrics()).not.toContain('terramirror_upstream_requests_total{')
     }))
 
@@ -152,14 +152,14 @@ test('a sealed data directory can go online again, and then serves new versions'
   const copy = await mkdtemp(join(tmpdir(), 'test-reopened-'))
   try {
     {
-      await using first = await startMirror({ origin, folder: copy })
+      await using first = await startMirror({ origin, directory: copy })
       await first.archive(CACHED, '1.0.0', PLATFORM)
     }
     {
-      await using sealed = await startMirror({ origin, folder: copy, config: { mode: 'sealed' } })
+      await using sealed = await startMirror({ origin, directory: copy, config: { mode: 'sealed' } })
       expect(Object.keys((await sealed.index(CACHED)).json().versions)).toEqual(['1.0.0'])
     }
-    await using again = await startMirror({ origin, folder: copy, now: () => Date.now() + 3_600_000 })
+    await using again = await startMirror({ origin, directory: copy, now: () => Date.now() + 3_600_000 })
     expect(Object.keys((await again.index(CACHED)).json().versions)).toEqual(['1.0.0', '1.1.0', '1.2.0'])
     expect((await again.archive(CACHED, '1.1.0', PLATFORM)).status).toBe(200)
   } finally {

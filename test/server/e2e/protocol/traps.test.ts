@@ -124,7 +124,7 @@ describe('incomplete archive files', () => {
     await mirror.version('acme/widget', '1.0.0')
     const stalled = origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
     const download = askArchive(mirror)
-    await origin.until(() => stalled.struck === 1)
+    await origin.until(() => stalled.hitCount === 1)
     const head = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64', { method: 'HEAD' })
     expect([head.status, head.headers['content-length'], head.headers['accept-ranges']]).toEqual([
       200,
@@ -222,7 +222,7 @@ describe('conditional requests to the origin', () => {
       await origin.publish({ provider, version: '1.1.0' })
       clock.advance(6 * MINUTE)
       expect(await listed(mirror, provider)).toEqual(['1.0.0', '1.1.0'])
-      expect(unchanged.struck).toBe(0)
+      expect(unchanged.hitCount).toBe(0)
     },
   )
 
@@ -276,7 +276,7 @@ describe('concurrency across platforms', () => {
     await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '2s' } } })
     const stalled = origin.fault({ kind: 'archive', platform: 'linux_amd64', times: 1 }, { stall: 0.5 })
     const first = mirror.archive('acme/side-by-side', '1.0.0', 'linux_amd64')
-    await origin.until(() => stalled.struck === 1)
+    await origin.until(() => stalled.hitCount === 1)
     assertRight(await mirror.archive('acme/side-by-side', '1.0.0', 'darwin_arm64'), release.package('darwin_arm64'))
     expect(origin.count('archive acme/side-by-side 1.0.0 linux_amd64')).toBe(1)
     assertRight(await first, release.package('linux_amd64'))

@@ -48,19 +48,19 @@ async function start(archives = {}, options: Partial<MirrorOptions> = {}) {
 }
 
 async function listed(mirror: TestMirror, version = '1.0.0', prefix = '') {
-  const { url, hashes } = (await mirror.ask(`${prefix}${BASE}${version}.json`)).json().archives[PLATFORM]
+  const { url, hashes } = (await mirror.request(`${prefix}${BASE}${version}.json`)).json().archives[PLATFORM]
   return { path: BASE + url, hashes: hashes as string[], isCopy: url.includes('/copies/') }
 }
 
 /** Downloads the original, waits until the mirror has decided about a copy, and returns what it lists then. */
 async function use(mirror: TestMirror, version = '1.0.0', prefix = '') {
   mirror.clearLog()
-  expect((await mirror.ask((await listed(mirror, version, prefix)).path)).status).toBe(200)
+  expect((await mirror.request((await listed(mirror, version, prefix)).path)).status).toBe(200)
   await expect.poll(() => mirror.logText).toContain('uncompressed copy')
   return await listed(mirror, version, prefix)
 }
 
-const digestAt = async (mirror: TestMirror, path: string) => sha256((await mirror.ask(path)).body)
+const digestAt = async (mirror: TestMirror, path: string) => sha256((await mirror.request(path)).body)
 const purge = (mirror: TestMirror) => askAdmin(mirror, `/packages/${HOST}/acme/widget/1.0.0`, { method: 'DELETE' })
 const outcomeOf = async (mirror: TestMirror, version: string) =>
   (await mirror.archive('acme/widget', version, PLATFORM)).headers['terramirror-cache']
@@ -98,29 +98,29 @@ test("an uncompressed copy's URL serves the same bytes after damage, after a pur
   await using mirror = await start({}, { wrapBlobs: (blobs) => disk.wrap(blobs) })
   const { path, hashes } = await use(mirror)
   expect(hashes).toEqual([expect.stringMatching(/^h1:/)])
-  const { body } = await mirror.ask(path)
+  const { body } = await mirror.request(path)
   const file = blobFile(mirror, sha256(body))
   await chmod(file, 0o644)
   await writeFile(file, Buffer.alloc(body.length))
-  expect((await mirror.ask(path, { headers: { range: 'bytes=5-99' } })).body).toEqual(body.subarray(5, 100))
+  expect((await mirror.request(path, { headers: { range: 'bytes=5-99' } })).body).toEqual(body.subarray(5, 100))
   await purge(mirror)
   expect(existsSync(file)).toBe(false)
   expect(await readdir(join(mirror.dataDir, 'quarantine'))).toEqual([])
   for (const isFull of [true, false]) {
     disk.full = isFull
-    expect((await mirror.ask(path, { method: 'HEAD' })).status).toBe(200)
+    expect((await mirror.request(path, { method: 'HEAD' })).status).toBe(200)
     expect(await Promise.all([1, 2, 3].map(() => digestAt(mirror, path)))).toEqual(Array(3).fill(sha256(body)))
     expect(existsSync(file)).toBe(!isFull)
   }
-  expect((await mirror.ask(path.replace(/[\da-f]{64}/, '0'.repeat(64)))).status).toBe(404)
+  expect((await mirror.request(path.replace(/[\da-f]{64}/, '0'.repeat(64)))).status).toBe(404)
 })
 
 test('an uncompressed copy survives restart and verify, is not exported, and is deleted when disabled', async () => {
   await using mirror = await start({}, { now: () => Date.now() + 7_200_000 })
   const { path } = await use(mirror)
   const digest = await digestAt(mirror, path)
-  const { folder } = mirror
-  await prepareFolder({ origin, folder, config: { mode: 'sealed', archives: { uncompressed: true } } })
+  const { directory } = mirror
+  await prepareFolder({ origin, directory, config: { mode: 'sealed', archives: { uncompressed: true } } })
   await mirror.restart()
   const { json: job } = await askAdmin(mirror, '/verify', { method: 'POST', body: {} })
   await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
@@ -132,10 +132,10 @@ test('an uncompressed copy survives restart and verify, is not exported, and is 
   expect((await listed(mirror)).isCopy).toBe(false)
   expect(await digestAt(mirror, path)).toBe(digest)
 
-  await prepareFolder({ origin, folder })
+  await prepareFolder({ origin, directory })
   await mirror.restart()
   await expect.poll(() => existsSync(blobFile(mirror, digest))).toBe(false)
-  const off = await mirror.ask(`${BASE}index.json`)
+  const off = await mirror.request(`${BASE}index.json`)
   expect([off.status, off.json().error]).toEqual([404, expect.stringContaining('archives.uncompressed: true')])
 })
 
@@ -191,7 +191,7 @@ test('an uncompressed copy in use is evicted before any original, and its downlo
 test('a downstream mirror gets the original archive from the uncompressed endpoint', async () => {
   await using mirror = await start()
   await use(mirror)
-  const { archives } = (await mirror.ask(`${BASE}1.0.0.json`, { headers: { [HOPS_HEADER]: 'other' } })).json()
+  const { archives } = (await mirror.request(`${BASE}1.0.0.json`, { headers: { [HOPS_HEADER]: 'other' } })).json()
   expect(archives).toEqual((await mirror.version('acme/widget', '1.0.0')).json().archives)
 })
 
@@ -258,11 +258,11 @@ test('tokens, signed links and policies apply to uncompressed copies', async () 
   const auth = { tokens: { red: tokenEntry('red', { inPath: true }) } }
   await using mirror = await start({}, { config: { auth } })
   const { path, isCopy } = await use(mirror, '1.0.0', `/t/${tokenOf('red')}`)
-  expect([isCopy, (await mirror.ask(path)).status]).toEqual([true, 200])
-  expect((await mirror.ask(path.replace(/~[^/]+\//, ''))).status).toBe(401)
-  expect((await mirror.ask(path.replace('1.0.0', '2.0.0'))).json().code).toBe('LINK_INVALID')
+  expect([isCopy, (await mirror.request(path)).status]).toEqual([true, 200])
+  expect((await mirror.request(path.replace(/~[^/]+\//, ''))).status).toBe(401)
+  expect((await mirror.request(path.replace('1.0.0', '2.0.0'))).json().code).toBe('LINK_INVALID')
   await mirror.reload({ auth, policy: { providers: { exclude: ['*/acme/widget'] } } })
-  expect((await mirror.ask(path)).status).toBe(404)
+  expect((await mirror.request(path)).status).toBe(404)
   expect(mirror.logText).not.toContain(tokenOf('red'))
 })
 

@@ -158,7 +158,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform through the provi
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual([`${HOST}/acme/prefixed/1.0.1+build.7/${CURRENT_PLATFORM}`])
-      expect(proxy.strays).toEqual([])
+      expect(proxy.unmatchedPaths).toEqual([])
     },
   )
 })

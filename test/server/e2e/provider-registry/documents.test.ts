@@ -104,7 +104,7 @@ describe('download metadata', () => {
       [path, Buffer.byteLength(JSON.stringify(document))],
       [follow(path, document.shasums_url), sums.body.length],
     ] as const) {
-      const head = await mirror.ask(each, { method: 'HEAD' })
+      const head = await mirror.request(each, { method: 'HEAD' })
       expect([head.status, Number(head.headers['content-length']), head.body.length]).toEqual([200, length, 0])
     }
   })
@@ -185,7 +185,7 @@ describe('consistency across a re-release', () => {
     const provider = 'acme/renewed'
     const first = await origin.publish({ provider, version: '1.0.0' })
     const path = downloadPath(provider, '1.0.0', 'linux_amd64')
-    const before = (await mirror.ask(path)).json()
+    const before = (await mirror.request(path)).json()
     const second = await origin.publish({ provider, version: '1.0.0' })
     clock.advance(10 * MINUTE)
     const after = await fetchEvidence(mirror, provider, '1.0.0', 'linux_amd64')
@@ -193,8 +193,8 @@ describe('consistency across a re-release', () => {
     expect(after.sums.body.equals(second.sums)).toBe(true)
     for (const restart of [false, true]) {
       if (restart) await mirror.restart()
-      expect((await mirror.ask(follow(path, before.shasums_url))).body.equals(first.sums)).toBe(true)
-      const signature = await mirror.ask(follow(path, before.shasums_signature_url))
+      expect((await mirror.request(follow(path, before.shasums_url))).body.equals(first.sums)).toBe(true)
+      const signature = await mirror.request(follow(path, before.shasums_signature_url))
       expect(signature.body.equals(first.signature ?? Buffer.alloc(0))).toBe(true)
     }
   })
@@ -209,7 +209,7 @@ describe('consistency across a re-release', () => {
     const countRequests = () => origin.requests.filter(({ provider }) => provider === 'acme/renewed').length
     const before = countRequests()
     for (const digest of [foreign, '0'.repeat(64), 'none', `${foreign}0`]) {
-      const response = await mirror.ask(follow(path, `../../checksums/${digest}/SHA256SUMS`))
+      const response = await mirror.request(follow(path, `../../checksums/${digest}/SHA256SUMS`))
       expect(response.status).toBe(404)
     }
     expect(countRequests()).toBe(before)

@@ -34,7 +34,7 @@ describe("the mirror's own discovery document", () => {
   test("service discovery points to the default origin's provider and module services with relative URLs", async () => {
     for (const method of ['GET', 'HEAD']) {
       const headers = { 'user-agent': 'HashiCorp Terraform/1.11.4 (+https://www.terraform.io)' }
-      const response = await mirror.ask('/.well-known/terraform.json', { method, headers })
+      const response = await mirror.request('/.well-known/terraform.json', { method, headers })
       expect([response.status, response.headers['content-type']]).toEqual([200, 'application/json'])
       if (method === 'HEAD') continue
       expect(response.json()).toEqual({
@@ -46,7 +46,7 @@ describe("the mirror's own discovery document", () => {
 
   test('service discovery returns 404 if the default origin is not served', async () => {
     await using other = await startMirror({ origin })
-    const response = await other.ask('/.well-known/terraform.json')
+    const response = await other.request('/.well-known/terraform.json')
     expect([response.status, response.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
     expect(response.json().error).toContain('registry.terraform.io')
   })
@@ -100,7 +100,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with other host n
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([`${host}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
-    expect(proxy.strays).toEqual([])
+    expect(proxy.unmatchedPaths).toEqual([])
   })
 
   test('an origin with a port, which network mirrors do not support, works with the registry protocol', async () => {

@@ -28,7 +28,7 @@ interface InvalidRelease {
   readonly publish: (provider: string) => Promise<(() => void) | undefined>
   readonly code: string
   /** Matches the message in the body and in the log. */
-  readonly words: RegExp
+  readonly message: RegExp
 }
 
 async function publishAnd(provider: string, fault: (release: Release) => [kind: 'sums' | 'signature', Behaviour]) {
@@ -45,7 +45,7 @@ const rows: [string, InvalidRelease][] = [
         return undefined
       },
       code: 'SIGNATURE_INVALID',
-      words: /signature of .* is not valid: no readable key has id/,
+      message: /signature of .* is not valid: no readable key has id/,
     },
   ],
   [
@@ -54,7 +54,7 @@ const rows: [string, InvalidRelease][] = [
       publish: (provider) =>
         publishAnd(provider, ({ sums }) => ['sums', { body: sums.toString().replace(/^../, '00') }]),
       code: 'SIGNATURE_INVALID',
-      words: /signature/,
+      message: /signature/,
     },
   ],
   [
@@ -63,7 +63,7 @@ const rows: [string, InvalidRelease][] = [
       publish: (provider) =>
         publishAnd(provider, ({ sums }) => ['sums', { body: sums.toString().replaceAll('\n', '\r\n') }]),
       code: 'SIGNATURE_INVALID',
-      words: /signature/,
+      message: /signature/,
     },
   ],
   [
@@ -78,7 +78,7 @@ const rows: [string, InvalidRelease][] = [
         }
       },
       code: 'CHECKSUM_MISMATCH',
-      words: /two digests of .*[0-9a-f]{64}.*[0-9a-f]{64}/,
+      message: /two digests of .*[0-9a-f]{64}.*[0-9a-f]{64}/,
     },
   ],
   [
@@ -89,7 +89,7 @@ const rows: [string, InvalidRelease][] = [
         return undefined
       },
       code: 'SIGNATURE_REQUIRED',
-      words: /lists no signing key .* set verification\.signatures: whenListed/,
+      message: /lists no signing key .* set verification\.signatures: whenListed/,
     },
   ],
 ]
@@ -105,11 +105,11 @@ describe('a release that fails verification', () => {
       expect((await askVersions(mirror, provider)).status).toBe(200)
       const responses = [
         await askDownload(mirror, provider, '1.0.0', CURRENT_PLATFORM),
-        await mirror.ask(registryArchivePath(provider, '1.0.0', CURRENT_PLATFORM)),
+        await mirror.request(registryArchivePath(provider, '1.0.0', CURRENT_PLATFORM)),
       ]
       for (const response of responses) {
         expect([response.status, response.json().code]).toEqual([502, wrong.code])
-        expect(response.json().error).toMatch(wrong.words)
+        expect(response.json().error).toMatch(wrong.message)
         const line = `${wrong.code}: ${response.json().error}`
         await expect.poll(() => errorsLogged(mirror)).toContain(line)
       }

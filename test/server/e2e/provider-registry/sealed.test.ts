@@ -39,7 +39,7 @@ async function publish(more: Partial<Publication> = {}): Promise<{ provider: str
 /** Creates a mirror directory in which one archive of each provider is cached. */
 async function createWarmDirectory(providers: readonly string[]) {
   const directory = await mkdtempDisposable(join(tmpdir(), 'test-kept-'))
-  await using mirror = await startMirror({ origin, folder: directory.path, config: lenient() })
+  await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
   for (const provider of providers) {
     expect((await mirror.archive(provider, '1.0.0', CACHED)).status).toBe(200)
     await expect.poll(() => h1Known(mirror, provider)).toBe(true)
@@ -62,7 +62,7 @@ describe('the registry protocol of a sealed mirror', () => {
     await origin.publish({ provider, version: '1.1.0' })
     await using directory = await createWarmDirectory([provider])
     origin.reset()
-    await using mirror = await startMirror({ origin, folder: directory.path, config: lenient(SEALED) })
+    await using mirror = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
     expect((await askVersions(mirror, provider)).json()).toEqual({
       versions: [{ version: '1.0.0', protocols: ['5.7'], platforms: [{ os: 'linux', arch: 'amd64' }] }],
     })
@@ -72,7 +72,7 @@ describe('the registry protocol of a sealed mirror', () => {
       expect(document.signing_keys).toEqual(release.document(platform)?.signing_keys)
       expect(sums.body.equals(release.sums)).toBe(true)
       expect(signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
-      const archive = await mirror.ask(archivePath)
+      const archive = await mirror.request(archivePath)
       expect(archive.status).toBe(platform === CACHED ? 200 : 404)
     }
     for (const [path, status] of [
@@ -80,7 +80,7 @@ describe('the registry protocol of a sealed mirror', () => {
       [downloadPath(provider, '1.1.0', CACHED), 404],
       [downloadPath('acme/unknown', '1.0.0', CACHED), 404],
     ] as const) {
-      const response = await mirror.ask(path)
+      const response = await mirror.request(path)
       expect([response.status, response.json().code]).toEqual([status, 'NOT_CACHED'])
     }
     expect((await askVersions(mirror, 'acme/unknown')).json().code).toBe('NOT_CACHED')
@@ -91,7 +91,7 @@ describe('the registry protocol of a sealed mirror', () => {
     const some = await publish({ packages: true })
     const all = await publish({ packages: true, platforms: [CACHED] })
     await using directory = await createWarmDirectory([some.provider, all.provider])
-    await using mirror = await startMirror({ origin, folder: directory.path, config: lenient(SEALED) })
+    await using mirror = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
     expect((await askDownload(mirror, some.provider, '1.0.0', CACHED)).json()).not.toHaveProperty('packages')
     const whole = async () => (await askDownload(mirror, all.provider, '1.0.0', CACHED)).json().packages
     await expect.poll(whole).toEqual(all.release.document(CACHED)?.packages)
@@ -163,11 +163,11 @@ describe('incomplete records', () => {
       await writeFile(file, text.replaceAll(new RegExp(`,\\s*"signature":\\s*"${signature}"`, 'g'), ''))
     }
     {
-      await using sealed = await startMirror({ origin, folder: directory.path, config: lenient(SEALED) })
+      await using sealed = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
       const { document, signature } = await fetchEvidence(sealed, provider, '1.0.0', CACHED)
       expect([document.shasum, signature.status]).toEqual([release.package(CACHED).sha256, 404])
     }
-    await using mirror = await startMirror({ origin, folder: directory.path, config: lenient() })
+    await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
     const completed = await fetchEvidence(mirror, provider, '1.0.0', CACHED)
     expect(completed.signature.body.equals(release.signature ?? Buffer.alloc(0))).toBe(true)
   })
@@ -181,23 +181,23 @@ describe('incomplete records', () => {
       const bytes = { sums: release.sums, signature: release.signature ?? Buffer.alloc(0), keys }[lost]
       const lose = (mirror: TestMirror) => rm(blobFile(mirror, sha256(bytes)))
       {
-        await using sealed = await startMirror({ origin, folder: directory.path, config: lenient(SEALED) })
+        await using sealed = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
         const path = downloadPath(provider, '1.0.0', CACHED)
-        const { shasums_url: sums } = (await sealed.ask(path)).json()
+        const { shasums_url: sums } = (await sealed.request(path)).json()
         await lose(sealed)
-        const response = await sealed.ask(path)
+        const response = await sealed.request(path)
         expect([response.status, response.json().code]).toEqual([500, 'STORAGE_FAILED'])
         expect(response.json().error).toContain('checksums or signatures')
-        expect((await sealed.ask(follow(path, sums))).status).toBe(lost === 'sums' ? 500 : 200)
+        expect((await sealed.request(follow(path, sums))).status).toBe(lost === 'sums' ? 500 : 200)
         // The network mirror protocol needs only the recorded verification result.
         expect((await sealed.archive(provider, '1.0.0', CACHED)).status).toBe(200)
       }
-      await using mirror = await startMirror({ origin, folder: directory.path, config: lenient() })
+      await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
       const found = await fetchPackage(mirror, provider, '1.0.0', CACHED)
       expect(found.sums.body.equals(release.sums)).toBe(true)
       expect(found.document.signing_keys).toEqual(release.document(CACHED)?.signing_keys)
       await lose(mirror)
-      const again = await mirror.ask(follow(downloadPath(provider, '1.0.0', CACHED), found.document.shasums_url))
+      const again = await mirror.request(follow(downloadPath(provider, '1.0.0', CACHED), found.document.shasums_url))
       expect(again.body.equals(release.sums)).toBe(true)
     },
   )

@@ -36,8 +36,8 @@ async function expectTokenNotLeaked(mirror: TestMirror): Promise<void> {
   expect(mirror.logText).not.toContain(CLIENT_TOKEN)
   expect(JSON.stringify(origin.requests)).not.toContain(CLIENT_TOKEN)
   let files = 0
-  for await (const path of glob('**/*', { cwd: mirror.folder })) {
-    const file = join(mirror.folder, path)
+  for await (const path of glob('**/*', { cwd: mirror.directory })) {
+    const file = join(mirror.directory, path)
     if (!(await stat(file)).isFile()) continue
     files += 1
     expect((await readFile(file)).includes(CLIENT_TOKEN), path).toBe(false)
@@ -58,7 +58,7 @@ test.skipIf(terraformAvailable() === undefined)(
     })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
-    const sent = proxy.seen.filter(({ authorization }) => authorization === `Bearer ${CLIENT_TOKEN}`)
+    const sent = proxy.requestHeaders.filter(({ authorization }) => authorization === `Bearer ${CLIENT_TOKEN}`)
     expect(sent).toHaveLength(2)
     const guarded = origin.requests.filter(({ kind }) => kind === 'versions' || kind === 'download')
     expect(new Set(guarded.map(({ headers }) => headers.authorization))).toEqual(new Set([`Bearer ${ORIGIN_TOKEN}`]))
@@ -78,7 +78,7 @@ describe("a client's token for the origin", () => {
     }
     const expectResponse = async (path: string, status: number, code?: string): Promise<void> => {
       for (const options of [{ headers }, {}]) {
-        const response = await mirror.ask(path, options)
+        const response = await mirror.request(path, options)
         expect([response.status, status === 200 ? undefined : response.json().code]).toEqual([status, code])
         expect(JSON.stringify(response.headers) + response.body).not.toContain(CLIENT_TOKEN)
       }

@@ -128,14 +128,15 @@ test('no file or socket stays open after 200 requests, many of them aborted', as
   await using mirror = await spawnMirror({ origin })
   const path = mirror.archivePath(provider, '1.0.0', PLATFORM)
   const sendRequest = async (index: number): Promise<void> => {
-    if (index % 8 < 2) expect((await mirror.ask(path, { method: 'HEAD' })).status).toBe(200)
+    if (index % 8 < 2) expect((await mirror.request(path, { method: 'HEAD' })).status).toBe(200)
     else if (index % 8 < 4) {
       const download = await openDownload(mirror, path)
       await download.until(1)
       download.abort()
       await download.end
-    } else if (index % 8 === 4) expect((await mirror.ask(path, { headers: { range: 'bytes=5-9' } })).status).toBe(206)
-    else if (index % 8 === 5) expect((await mirror.ask(`${path}/nothing`)).status).toBe(404)
+    } else if (index % 8 === 4)
+      expect((await mirror.request(path, { headers: { range: 'bytes=5-9' } })).status).toBe(206)
+    else if (index % 8 === 5) expect((await mirror.request(`${path}/nothing`)).status).toBe(404)
     else if (index % 8 === 6) expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
     else expect((await (await openDownload(mirror, path)).end).sha256).toBe(release.package(PLATFORM).sha256)
   }

@@ -96,7 +96,7 @@ const LOADS: Readonly<Record<string, Load>> = {
     })
     return statusesOf(8, (index) => {
       testbed.origin.page(HOST, `/v1/modules/acme/large${index}/aws/versions`, reply)
-      return mirror.ask(`/v1/modules/${HOST}/acme/large${index}/aws/versions`)
+      return mirror.request(`/v1/modules/${HOST}/acme/large${index}/aws/versions`)
     })
   },
   'provider lists of 4 MB': (mirror) => {
@@ -115,7 +115,7 @@ const LOADS: Readonly<Record<string, Load>> = {
     testbed.origin.page(HOST, '/module.tar.gz', { status: 200, headers: {}, body })
     return await statusesOf(8, (index) => {
       testbed.origin.publishModule({ module: `acme/small${index}/aws`, version: '1.0.0', location: '/module.tar.gz' })
-      return mirror.ask(`/v1/modules/${HOST}/acme/small${index}/aws/1.0.0/archive/module.tar.gz`)
+      return mirror.request(`/v1/modules/${HOST}/acme/small${index}/aws/1.0.0/archive/module.tar.gz`)
     })
   },
   'git requests of 16 MB': (mirror, clients) =>
@@ -164,7 +164,7 @@ test.runIf(HEAVY).for(CASES)(
     await using mirror = await spawnMirror({ ...testbed.options({ log: { level: 'warn', format: 'json' } }), program })
     const download = async () => await (await openDownload(mirror, mirror.archivePath(...CACHED))).end
     await expect.poll(download, { timeout: 120_000 }).toMatchObject({ sha256 })
-    await mirror.ask(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)
+    await mirror.request(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)
 
     using clients = new DisposableStack()
     const statuses = await Promise.all(loads.map((load) => load(mirror, clients))).catch((cause: unknown) => {

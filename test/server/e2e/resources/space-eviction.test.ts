@@ -90,7 +90,7 @@ test.each(process.env.HEAVY === undefined ? ['verified'] : ['verified', 'progres
     const items = PINNED.map((provider) => `${origin.hosts[0]}/${provider} 1.0.0 ${PLATFORM}`)
     await writeFile(join(pins, 'ci.json'), JSON.stringify({ format: 1, updatedAt: new Date().toISOString(), items }))
     const config = { archives: { maxSize: `${MAX_SIZE}B`, delivery } }
-    await using mirror = await spawnMirror({ origin, folder: directory.path, config })
+    await using mirror = await spawnMirror({ origin, directory: directory.path, config })
     for (const provider of PINNED) await mirror.archive(provider, '1.0.0', PLATFORM)
     // Sequential, because verifying all signatures concurrently may exceed the metadata deadline on a busy machine.
     for (const provider of PROVIDERS) expect((await mirror.version(provider, '1.0.0')).status).toBe(200)

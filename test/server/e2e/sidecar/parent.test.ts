@@ -81,7 +81,7 @@ async function fill(sidecar: TestMirror): Promise<string[]> {
 }
 
 async function served(mirror: TestMirror, paths: readonly string[]): Promise<string[]> {
-  const responses = await Promise.all(paths.map((path) => mirror.ask(path)))
+  const responses = await Promise.all(paths.map((path) => mirror.request(path)))
   return paths.filter((_, index) => Number(responses[index]?.status) < 300)
 }
 
@@ -113,7 +113,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
         METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
         refsOf('other'),
       ]
-      for (const path of uncached) expect((await sidecar.ask(path)).status, `${name} ${path}`).toBe(502)
+      for (const path of uncached) expect((await sidecar.request(path)).status, `${name} ${path}`).toBe(502)
     }
     network.fault = (_, outgoing) => outgoing.end('<html>Back soon</html>')
     testbed.expire()
@@ -125,20 +125,22 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { parent, sidecar, network, configureParent } = await startPair()
     const paths = await fill(sidecar)
     // The response cache must not outlive the list.
-    for (const _ of [1, 2]) expect((await sidecar.ask(METADATA_PATHS.version)).json().archives).not.toEqual({})
+    for (const _ of [1, 2]) expect((await sidecar.request(METADATA_PATHS.version)).json().archives).not.toEqual({})
     await configureParent({ policy: BAN })
-    expect((await sidecar.ask(METADATA_PATHS.version)).json().archives).toEqual({})
-    const pack = await sidecar.ask(refsOf('net').replace(/info.*/, 'git-upload-pack'), { method: 'POST' })
+    expect((await sidecar.request(METADATA_PATHS.version)).json().archives).toEqual({})
+    const pack = await sidecar.request(refsOf('net').replace(/info.*/, 'git-upload-pack'), { method: 'POST' })
     expect(pack.status).toBe(404)
     expect(await served(sidecar, paths)).toEqual([])
-    expect((await sidecar.ask(METADATA_PATHS.download)).json().error).toMatch(/the parent .* is banned by the policy/)
+    expect((await sidecar.request(METADATA_PATHS.download)).json().error).toMatch(
+      /the parent .* is banned by the policy/,
+    )
 
     network.fault = OUTAGES['a reset']
     testbed.expire()
     await sidecar.restart()
     expect(await served(sidecar, paths)).toEqual([])
     for (const list of [METADATA_PATHS.index, METADATA_PATHS.versions, METADATA_PATHS.moduleVersions, SITES.terraform])
-      expect(new Set((await sidecar.ask(list)).body.toString().match(/1\.\d\.0/g))).toEqual(new Set(['1.1.0']))
+      expect(new Set((await sidecar.request(list)).body.toString().match(/1\.\d\.0/g))).toEqual(new Set(['1.1.0']))
     await sidecar.stop()
     await rm(join(sidecar.dataDir, 'metadata'), { recursive: true })
     await sidecar.start()
@@ -169,7 +171,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { sidecar, network, configureParent } = await startPair()
     const paths = [...(await fill(sidecar)), METADATA_PATHS.index, METADATA_PATHS.moduleVersions]
     await configureParent(settings)
-    for (const path of paths) expect((await sidecar.ask(path)).status, path).toBe(status)
+    for (const path of paths) expect((await sidecar.request(path)).status, path).toBe(status)
     network.fault = OUTAGES['a 503']
     testbed.expire()
     await sidecar.restart()
@@ -181,10 +183,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { sidecar, tokenFile, configureParent } = await startPair()
     const paths = await fill(sidecar)
     await configureParent({ auth: { tokens: { second: tokenEntry('second') } } })
-    expect((await sidecar.ask(METADATA_PATHS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
-    expect((await sidecar.ask(refsOf('net'))).status).toBe(403)
+    expect((await sidecar.request(METADATA_PATHS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
+    expect((await sidecar.request(refsOf('net'))).status).toBe(403)
     await writeFile(tokenFile, tokenOf('second'))
-    expect((await sidecar.ask(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
+    expect((await sidecar.request(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
     expect(await served(sidecar, paths)).toEqual(paths)
     await writeFile(tokenFile, '')
     testbed.expire()
@@ -195,7 +197,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   test('returns NOT_CACHED behind a sealed parent, whose wanted list gets exactly what clients needed', async () => {
     await using online = await testbed.start()
     await online.archive('acme/widget', '1.0.0', 'linux_amd64')
-    for (const path of [METADATA_PATHS.location, refsOf('net')]) await online.ask(path)
+    for (const path of [METADATA_PATHS.location, refsOf('net')]) await online.request(path)
     const { parent, sidecar } = await startPair({ mode: 'sealed' })
     const transfer = async () => {
       const file = `${testbed.newPath()}.tar`
@@ -204,7 +206,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     }
     await transfer()
     const archive = (version: string, platform: string) => sidecar.archivePath(`${HOST}/acme/widget`, version, platform)
-    expect((await sidecar.ask(archive('1.0.0', 'linux_amd64'))).status).toBe(200)
+    expect((await sidecar.request(archive('1.0.0', 'linux_amd64'))).status).toBe(200)
     const later = [
       archive('1.0.0', 'linux_arm64'),
       archive('1.1.0', 'linux_amd64'),
@@ -219,7 +221,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       `/v1/client/explain-ref?repository=${itemOf('net')}&ref=v9.0.0`,
     ]
     for (const path of [...later, ...others]) {
-      const { status, headers, json } = await sidecar.ask(path)
+      const { status, headers, json } = await sidecar.request(path)
       expect([status, headers['terramirror-error'] ?? json().code], path).toEqual([404, 'NOT_CACHED'])
     }
     expect((await operate(parent, 'wanted')).stdout.trim().split('\n')).toEqual([
@@ -242,22 +244,22 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
 
   test('verifies signatures itself, and follows no redirect away from the parent', async () => {
     const { sidecar, network } = await startPair({}, { programs: {} })
-    expect((await sidecar.ask(program)).json().code).toBe('SIGNATURE_INVALID')
+    expect((await sidecar.request(program)).json().code).toBe('SIGNATURE_INVALID')
     network.fault = (path, outgoing) => path.endsWith('SUMS') && outgoing.end(`${'0'.repeat(64)}  other.zip\n`)
-    expect((await sidecar.ask(METADATA_PATHS.download)).json().code).toBe('SIGNATURE_INVALID')
+    expect((await sidecar.request(METADATA_PATHS.download)).json().code).toBe('SIGNATURE_INVALID')
     network.fault = (_, outgoing) => outgoing.writeHead(302, { location: site.url }).end()
-    expect((await sidecar.ask(METADATA_PATHS.location)).json().code).toBe('UPSTREAM_REFUSED')
-    expect((await sidecar.ask(refsOf('net'))).status).toBe(502)
+    expect((await sidecar.request(METADATA_PATHS.location)).json().code).toBe('UPSTREAM_REFUSED')
+    expect((await sidecar.request(refsOf('net'))).status).toBe(502)
     expect(site.requests).not.toContain('/')
   })
 
   test('never lets exec bypass it and contact an origin directly', async () => {
     const { parent, sidecar, network } = await startPair()
     const query = `/v1/client/direct?address=${HOST}/acme/widget&version=1.0.0`
-    expect((await parent.ask(query, as('first'))).json()).toEqual({ allowed: true })
-    expect((await sidecar.ask(query)).json()).toEqual({ allowed: false })
+    expect((await parent.request(query, as('first'))).json()).toEqual({ allowed: true })
+    expect((await sidecar.request(query)).json()).toEqual({ allowed: false })
     await using laptop = await Laptop.create()
-    await laptop.use(sidecar)
+    await laptop.useMirror(sidecar)
     for (const [name, fault] of Object.entries({ missing: undefined, net: OUTAGES['a 503'] })) {
       network.fault = fault
       const { stderr } = await laptop.exec(['git', 'clone', `https://${HOST}/git/acme/${name}.git`])
@@ -269,7 +271,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   test('tracks new commits on a pull request ref through its parent', async () => {
     const { sidecar } = await startPair()
     const repository = await testbed.publish('reviewed')
-    const cwd = testbed.folder.path
+    const cwd = testbed.directory.path
     const env = { ...BASE_ENV, ...(await gitClientEnv(sidecar, cwd)), GIT_DIR: testbed.newPath() }
     const git = async (...args: string[]) => (await promisify(execFile)('git', args, { cwd, env })).stdout.trim()
     await git('init')
@@ -292,7 +294,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   test('doctor reports a rejected token, origins that the parent does not offer, and settings without effect', async () => {
     const { sidecar, tokenFile } = await startPair({}, { origins: { [HOST]: { token: 'own' }, 'tf.acme.test': {} } })
     const check = async () => {
-      const findings = await examine({ set: [], cwd: sidecar.folder, env: {}, isOffline: false, providers: [] })
+      const findings = await examine({ set: [], cwd: sidecar.directory, env: {}, isOffline: false, providers: [] })
       return findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
     }
     const report = await check()

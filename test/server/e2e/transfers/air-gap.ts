@@ -12,7 +12,7 @@ import { BASE_ENV } from '../../../programs.ts'
 
 /** An online and a sealed mirror, with their origin. */
 export class AirGap {
-  stage!: GitStage
+  testbed!: GitStage
   online!: TestMirror
   sealed!: TestMirror
 
@@ -20,16 +20,16 @@ export class AirGap {
   constructor() {
     const opened = new AsyncDisposableStack()
     beforeAll(async () => {
-      this.stage = opened.use(await GitStage.open())
-      this.online = opened.use(await this.stage.start({ defaultOrigin: HOST }))
-      this.sealed = opened.use(await this.stage.start({ mode: 'sealed' }))
+      this.testbed = opened.use(await GitStage.open())
+      this.online = opened.use(await this.testbed.start({ defaultOrigin: HOST }))
+      this.sealed = opened.use(await this.testbed.start({ mode: 'sealed' }))
     })
     afterAll(() => opened.disposeAsync())
   }
 
   /** Writes files into a new directory. */
   async write(files: Record<string, string>): Promise<string> {
-    const directory = this.stage.newPath()
+    const directory = this.testbed.newPath()
     for (const [name, text] of Object.entries(files)) {
       await mkdir(dirname(join(directory, name)), { recursive: true })
       await writeFile(join(directory, name), text)
@@ -50,20 +50,20 @@ export class AirGap {
 
   /** Returns the path of the file. */
   async export(...args: string[]): Promise<string> {
-    const file = this.stage.newPath()
+    const file = this.testbed.newPath()
     await this.run('export', file, ...args)
     return file
   }
 
   /** Exports a pin set, and imports it with `--strict`. */
-  async carry(set: string): Promise<CommandRun> {
+  async transfer(set: string): Promise<CommandRun> {
     return await operate(this.sealed, 'import', '--strict', await this.export('--pins', set))
   }
 
   /** Clones and then checks out a ref, as clients do. Returns the text of `main.tf`. */
   async checkOut(name: string, ref: string, mirror = this.sealed): Promise<string> {
-    const directory = this.stage.newPath()
-    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, this.stage.folder.path)) }
+    const directory = this.testbed.newPath()
+    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, this.testbed.directory.path)) }
     await promisify(execFile)('git', ['clone', '--template=', `https://${HOST}/git/acme/${name}.git`, directory], {
       env,
     })

@@ -12,13 +12,17 @@ const airGap = new AirGap()
 
 async function publishProvider(name: string, ...versions: string[]): Promise<void> {
   for (const version of versions)
-    await airGap.stage.origin.publish({ provider: `acme/${name}`, version, platforms: ['linux_amd64', 'darwin_arm64'] })
+    await airGap.testbed.origin.publish({
+      provider: `acme/${name}`,
+      version,
+      platforms: ['linux_amd64', 'darwin_arm64'],
+    })
 }
 
 async function publishModule(name: string, version: string, files: Record<string, string>): Promise<string> {
-  await airGap.stage.publish(`${name}-${version}`, files)
+  await airGap.testbed.publish(`${name}-${version}`, files)
   const location = `${itemOf(`${name}-${version}`)}.git?ref=v1.0.0`
-  airGap.stage.origin.publishModule({ module: `acme/${name}/aws`, version, location })
+  airGap.testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
   return `--module=acme/${name}/aws@${version}`
 }
 
@@ -31,7 +35,7 @@ async function listWanted(word: string, mirror = airGap.sealed): Promise<string[
 async function exportLinuxOnly(name: string): Promise<string> {
   await publishProvider(name, '1.0.0', '1.1.0')
   await airGap.pin(name, `acme/${name}@1.0.0`, ...BOTH)
-  expect((await airGap.carry(name)).code).toBe(0)
+  expect((await airGap.transfer(name)).code).toBe(0)
   await airGap.pin(`${name}-linux`, `acme/${name}@1.1.0`)
   return await airGap.export('--pins', `${name}-linux`)
 }
@@ -44,7 +48,7 @@ describe('a newer provider version that lacks a platform', () => {
     expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
     const list = await airGap.write({ wanted: (await listWanted('alpha')).join('\n') })
     await airGap.pin('wanted', '--from-file', `${list}/wanted`)
-    expect((await airGap.carry('wanted')).code).toBe(0)
+    expect((await airGap.transfer('wanted')).code).toBe(0)
     expect((await operate(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
   })
 
@@ -52,11 +56,11 @@ describe('a newer provider version that lacks a platform', () => {
     await operate(airGap.sealed, 'import', await exportLinuxOnly('zeta'))
     await publishProvider('zeta', '1.0.1', '1.2.0')
     await airGap.pin('zeta', 'acme/zeta@1.0.1', ...BOTH)
-    expect((await airGap.carry('zeta')).stdout).toContain(
+    expect((await airGap.transfer('zeta')).stdout).toContain(
       '1.1.0 lacks darwin_arm64, so roots may need a lock file to get 1.0.1',
     )
     await airGap.pin('zeta', 'acme/zeta@1.2.0')
-    expect((await airGap.carry('zeta')).stdout).toContain('1.2.0 lacks darwin_arm64')
+    expect((await airGap.transfer('zeta')).stdout).toContain('1.2.0 lacks darwin_arm64')
   })
 
   test('a missing platform is no longer reported after `wanted --clear`', async () => {
@@ -83,7 +87,7 @@ describe('a newer provider version that lacks a platform', () => {
     expect(
       (await operate(airGap.sealed, 'import', '--strict', file, await airGap.export('--pins', 'delta-mac'))).code,
     ).toBe(0)
-    await using banning = await airGap.stage.start({
+    await using banning = await airGap.testbed.start({
       mode: 'sealed',
       policy: { versions: { [`${HOST}/acme/delta`]: '!= 1.1.0' } },
     })
@@ -92,7 +96,7 @@ describe('a newer provider version that lacks a platform', () => {
 
   test('export --strict fails for a missing platform, unless only online clients use that platform', async () => {
     await exportLinuxOnly('epsilon')
-    const file = airGap.stage.newPath()
+    const file = airGap.testbed.newPath()
     for (const selection of ['acme/epsilon', '--pins=epsilon-linux']) {
       const result = await operate(airGap.online, 'export', file, selection, '--strict')
       expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('1.1.0 lacks darwin_arm64') })
@@ -115,10 +119,10 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
     'export and import report a newer module version that needs a missing %s in a subdirectory',
     async (name, text, line) => {
       await airGap.pin(name, await publishModule(name, '1.0.0', { 'main.tf': '', 'parts/a/main.tf': '' }))
-      await airGap.carry(name)
+      await airGap.transfer(name)
       await airGap.pin(name, await publishModule(name, '1.1.0', { 'main.tf': '', 'parts/a/main.tf': text }))
       await airGap.export(`acme/${name}/aws`)
-      expect(await airGap.carry(name)).toMatchObject({
+      expect(await airGap.transfer(name)).toMatchObject({
         code: 1,
         stdout: expect.stringContaining('//parts/a can replace 1.0.0, but needs'),
       })
@@ -129,7 +133,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
   test("missing dependencies are ignored in a module's examples, new directories and never-working directories", async () => {
     const old = { 'main.tf': '', 'examples/main.tf': '', 'unused/main.tf': requires('first') }
     await airGap.pin('quiet', await publishModule('quiet', '1.0.0', old))
-    await airGap.carry('quiet')
+    await airGap.transfer('quiet')
     const text = requires('second')
     await airGap.pin(
       'quiet',
@@ -141,7 +145,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
       }),
     )
     await airGap.export('acme/quiet/aws', '--strict')
-    expect(await airGap.carry('quiet')).toMatchObject({
+    expect(await airGap.transfer('quiet')).toMatchObject({
       code: 0,
       stdout: expect.stringContaining('1.1.0 can replace 1.0.0'),
     })
@@ -155,7 +159,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
         'acme/major@1.0.0',
         await publishModule('major', version, { 'main.tf': requires('major', `>= ${version}`) }),
       )
-      await airGap.carry('major')
+      await airGap.transfer('major')
     }
     expect(await listWanted('major')).toEqual([`${HOST}/acme/major ~> 1.0, >= 1.5.0 linux_amd64`])
   })
@@ -167,9 +171,9 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
       await publishModule('raised', '1.0.0', { 'main.tf': requires('raised', '~> 1.0') }),
       ...BOTH,
     )
-    await airGap.carry('raised')
+    await airGap.transfer('raised')
     await airGap.pin('raised', await publishModule('raised', '1.1.0', { 'main.tf': requires('raised', '~> 2.0') }))
-    const { stdout } = await airGap.carry('raised')
+    const { stdout } = await airGap.transfer('raised')
     expect(stdout).toContain('roots that lock or require 1.0.0 must upgrade')
     expect(stdout).toContain(`needs ${HOST}/acme/raised 2.0.0 for darwin_arm64`)
   })
@@ -177,30 +181,30 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
 
 describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
   test('missing dependencies are reported when the branch behind a registry module version moves', async () => {
-    const repository = await airGap.stage.publish('floating')
-    airGap.stage.origin.publishModule({
+    const repository = await airGap.testbed.publish('floating')
+    airGap.testbed.origin.publishModule({
       module: 'acme/floating/aws',
       version: '1.0.0',
       location: `${itemOf('floating')}.git`,
     })
     await airGap.pin('floating', '--module=acme/floating/aws')
-    await airGap.carry('floating')
+    await airGap.transfer('floating')
     await repository.commit({ 'main.tf': requires('anchor') })
-    airGap.stage.expire()
+    airGap.testbed.expire()
     await airGap.run('refresh', 'acme/floating/aws', '1.0.0')
-    expect(await airGap.run('export', airGap.stage.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
-    expect((await airGap.carry('floating')).stdout).toMatch(/1\.0\.0 moved from .*gap: .*acme\/anchor/s)
+    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
+    expect((await airGap.transfer('floating')).stdout).toMatch(/1\.0\.0 moved from .*gap: .*acme\/anchor/s)
   })
 
   test("a moved branch's missing dependencies are reported even if a nested or earlier one is missing too", async () => {
     const call = moduleCalls({ m: { source: `${itemOf('pair-inner')}.git?ref=main` } })
     const [inner, outer] = [
-      await airGap.stage.publish('pair-inner'),
-      await airGap.stage.publish('pair-outer', { 'call.tf': call }),
+      await airGap.testbed.publish('pair-inner'),
+      await airGap.testbed.publish('pair-outer', { 'call.tf': call }),
     ]
     const transfer = async () => {
       await airGap.run('warm', itemOf('pair-inner'), itemOf('pair-outer'), '--no-follow-modules', '--pin', 'pair')
-      return (await airGap.carry('pair')).stdout
+      return (await airGap.transfer('pair')).stdout
     }
     await transfer()
     await inner.commit({ 'main.tf': requires('inner') })
@@ -211,12 +215,12 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
   })
 
   test('missing dependencies are also reported for the submodules of a moved branch', async () => {
-    const vendor = await airGap.stage.publish('vendor', { 'envs/test/main.tf': '' })
+    const vendor = await airGap.testbed.publish('vendor', { 'envs/test/main.tf': '' })
     const commits = [
       vendor.git('rev-parse', 'HEAD'),
       await vendor.commit({ 'envs/test/main.tf': requires('vendored') }),
     ]
-    const parent = await airGap.stage.publish('parent', {
+    const parent = await airGap.testbed.publish('parent', {
       '.gitmodules': '[submodule "v"]\npath = v\nurl = ../vendor.git\n',
     })
     let output = ''
@@ -224,16 +228,16 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
       parent.git('update-index', '--add', '--cacheinfo', `160000,${commit},v`)
       parent.git('commit', '--quiet', '-m', 'bump')
       await airGap.pin('parent', itemOf('parent'))
-      output = (await airGap.carry('parent')).stdout
+      output = (await airGap.transfer('parent')).stdout
     }
     expect(output).toMatch(/gap: .* \/\/v\/envs\/test .*acme\/vendored/)
   })
 
   test('a moved branch is reported with the dependencies and directories that its new commit lacks', async () => {
-    const repository = await airGap.stage.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
+    const repository = await airGap.testbed.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
     const transfer = async () => {
       await airGap.pin('moving', `--module=${itemOf('moving')}?ref=main`)
-      return await airGap.carry('moving')
+      return await airGap.transfer('moving')
     }
     await transfer()
     await repository.commit({ 'db/main.tf': '# harmless' })
@@ -243,7 +247,7 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     await repository.commit({ 'db/main.tf': requires('database') })
     await airGap.run('refresh', itemOf('moving'))
     for (const output of [
-      await airGap.run('export', airGap.stage.newPath(), itemOf('moving')),
+      await airGap.run('export', airGap.testbed.newPath(), itemOf('moving')),
       (await transfer()).stdout,
     ]) {
       expect(output).toMatch(/gap: .* \/\/db .*acme\/database/)
@@ -255,13 +259,13 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
 test.runIf(gitHttpBackend())(
   'a missing directory is added to the wanted list for a branch, but never for a release tag',
   async () => {
-    const repository = await airGap.stage.publish('named')
+    const repository = await airGap.testbed.publish('named')
     repository.git('tag', 'vpc-1.2.3')
     repository.git('branch', 'v2.0.0')
     await airGap.pin('named', itemOf('named'))
-    await airGap.carry('named')
+    await airGap.transfer('named')
     for (const ref of ['vpc-1.2.3', 'v2.0.0'])
-      await airGap.sealed.ask(
+      await airGap.sealed.request(
         `/v1/client/explain-ref?${new URLSearchParams({ repository: itemOf('named'), ref, directory: 'new' })}`,
       )
     const { stdout } = await operate(airGap.sealed, 'wanted')

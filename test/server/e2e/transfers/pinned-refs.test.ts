@@ -21,7 +21,7 @@ async function move(name: string, repository: GitRepository, text: string): Prom
 
 /** Publishes a repository with the branch `fix`, and returns that branch's commit. */
 async function publishBranch(name: string): Promise<[GitRepository, string]> {
-  const repository = await airGap.stage.publish(name)
+  const repository = await airGap.testbed.publish(name)
   repository.git('checkout', '--quiet', '-b', 'fix')
   const commit = await repository.commit({ 'main.tf': '# fix' })
   repository.git('checkout', '--quiet', 'main')
@@ -41,22 +41,22 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     await airGap.online.restart()
     await airGap.run('refresh', itemOf('held'))
 
-    expect(await airGap.run('export', airGap.stage.newPath(), '--pins', 'held', '--strict')).toContain(
+    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'held', '--strict')).toContain(
       'v1 is exported as it was warmed',
     )
-    await airGap.carry('held')
+    await airGap.transfer('held')
     const texts = await Promise.all(['HEAD', 'v1', 'fix', 'trunk'].map((ref) => airGap.checkOut('held', ref)))
     expect(texts).toEqual(['# one', '# one', '# fix', '# two'])
   })
 
   test("a pin set's export neither advances nor rolls back a branch that only another set uses", async () => {
-    const repository = await airGap.stage.publish('teams')
+    const repository = await airGap.testbed.publish('teams')
     await airGap.pin('branch', source('teams', 'main'))
-    await airGap.carry('branch')
+    await airGap.transfer('branch')
     await move('teams', repository, '# two')
     const transferTag = async () => {
       await airGap.pin('tag', source('teams', 'v1.0.0'))
-      await airGap.carry('tag')
+      await airGap.transfer('tag')
       return await airGap.checkOut('teams', 'main')
     }
     expect(await transferTag()).toBe('# one')
@@ -65,13 +65,13 @@ describe.skipIf(!ready)('the export of a pin set', () => {
   })
 
   test('the most recently warmed commit of a branch wins, whatever the order of the exports', async () => {
-    const repository = await airGap.stage.publish('ordered')
+    const repository = await airGap.testbed.publish('ordered')
     await airGap.pin('early', source('ordered', 'main'))
     await repository.commit({ 'main.tf': '# two' })
     await airGap.pin('late', source('ordered', 'main'))
     await move('ordered', repository, '# three')
-    for (const set of ['early', 'late']) await airGap.carry(set)
-    expect((await airGap.carry('early')).stdout).toContain('main did not move')
+    for (const set of ['early', 'late']) await airGap.transfer(set)
+    expect((await airGap.transfer('early')).stdout).toContain('main did not move')
     expect(await airGap.checkOut('ordered', 'main')).toBe('# two')
   })
 
@@ -79,12 +79,12 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     const [repository] = await publishBranch('renamed')
     await airGap.pin('before', source('renamed'))
     await airGap.pin('after', source('renamed', 'fix'))
-    await airGap.carry('before')
+    await airGap.transfer('before')
     repository.git('branch', '-D', 'fix')
     repository.git('checkout', '--quiet', '-b', 'trunk')
     await repository.commit({ 'main.tf': '# two' })
     await operate(airGap.online, 'warm', source('renamed'), source('renamed', 'fix'), '--pin', 'after')
-    for (const set of ['after', 'before']) await airGap.carry(set)
+    for (const set of ['after', 'before']) await airGap.transfer(set)
     expect(await airGap.checkOut('renamed', 'HEAD')).toBe('# two')
   })
 
@@ -95,10 +95,10 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     repository.git('-c', 'gc.reflogExpire=now', 'gc', '--quiet', '--prune=now')
     await damage(airGap.online, 'gone')
     // Verifying a copy can take longer than a reverse proxy waits, so the response has begun when the damage is found.
-    const first = await operate(airGap.online, 'export', airGap.stage.newPath(), '--pins', 'gone')
+    const first = await operate(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
     expect(first).toMatchObject({ code: 1, stderr: expect.stringContaining("check the mirror's log") })
     await expect.poll(() => airGap.online.logText).toContain(`no longer has commit ${commit}`)
-    const result = await operate(airGap.online, 'export', airGap.stage.newPath(), '--pins', 'gone')
+    const result = await operate(airGap.online, 'export', airGap.testbed.newPath(), '--pins', 'gone')
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining(`no longer has commit ${commit}`) })
   })
 })
@@ -109,7 +109,7 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
     await airGap.pin('squashed', source('squashed', commit.slice(0, 8)))
     repository.git('branch', '-D', 'fix')
     await airGap.pin('squashed', source('squashed', commit.slice(0, 8)))
-    await airGap.carry('squashed')
+    await airGap.transfer('squashed')
     for (const mirror of [airGap.online, airGap.sealed])
       expect(await airGap.checkOut('squashed', commit, mirror)).toBe('# fix')
     await airGap.run('pin', 'delete', 'squashed')
@@ -123,7 +123,7 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
     repository.git('branch', '-D', 'fix')
     await airGap.run('refresh', itemOf('overtaken'))
     await airGap.run('pin', 'set', 'overtaken', '--job', id)
-    await airGap.carry('overtaken')
+    await airGap.transfer('overtaken')
     expect(await airGap.checkOut('overtaken', commit)).toBe('# fix')
   })
 
@@ -148,7 +148,7 @@ test.runIf(ready && terraformAvailable())(
     const orphan = repository.git('commit-tree', '-m', 'orphan', 'HEAD^{tree}')
     repository.git('update-ref', 'refs/pull/1/head', orphan)
     const names = ['fix', 'origin/fix', 'refs/heads/main', 'refs/heads/fix', 'tags/v1.0.0', 'HEAD', commit]
-    const env = await gitClientEnv(airGap.online, airGap.stage.folder.path)
+    const env = await gitClientEnv(airGap.online, airGap.testbed.directory.path)
     for (const ref of [...names, ...names.map((name) => `${name}&depth=1`), orphan]) {
       await using workspace = await createWorkspace({ providers: {}, caPem: airGap.online.caPem, cliConfig: '', env })
       await writeFile(
@@ -170,8 +170,8 @@ describe.skipIf(!ready)('an incomplete warm', () => {
     ['a provider that does not exist', requires('absent')],
     ['a source that is not mirrored', moduleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })],
   ])('a warm with %s only adds to its pin set, which is marked incomplete until a warm succeeds', async (_, broken) => {
-    const [old, added] = [airGap.stage.origin.unusedProvider(), airGap.stage.origin.unusedProvider()]
-    for (const provider of [old, added]) await airGap.stage.origin.publish({ provider, version: '1.0.0' })
+    const [old, added] = [airGap.testbed.origin.unusedProvider(), airGap.testbed.origin.unusedProvider()]
+    for (const provider of [old, added]) await airGap.testbed.origin.publish({ provider, version: '1.0.0' })
     await airGap.pin('partial', old)
     const warmed = await operate(
       airGap.online,
@@ -183,7 +183,7 @@ describe.skipIf(!ready)('an incomplete warm', () => {
     )
     const items = [old, added].map((provider) => `${HOST}/${provider} 1.0.0 linux_amd64`)
     expect((await show('partial')).items).toEqual(items.toSorted())
-    const file = airGap.stage.newPath()
+    const file = airGap.testbed.newPath()
     for (const output of [
       warmed.stderr,
       await airGap.run('pin', 'list'),
@@ -198,7 +198,7 @@ describe.skipIf(!ready)('an incomplete warm', () => {
   })
 
   test('a failed dependency keeps a pinned branch at its earlier commit, but an unmirrored source does not', async () => {
-    const repository = await airGap.stage.publish('failing')
+    const repository = await airGap.testbed.publish('failing')
     await airGap.pin('failing', source('failing', 'main'))
     const elsewhere = moduleCalls({ m: { source: 's3::https://s3.example.test/m.zip' } })
     for (const [text, expected] of [
@@ -207,7 +207,7 @@ describe.skipIf(!ready)('an incomplete warm', () => {
     ] as const) {
       await repository.commit({ 'main.tf': text })
       expect((await operate(airGap.online, 'warm', source('failing', 'main'), '--pin', 'failing')).code).toBe(1)
-      await airGap.carry('failing')
+      await airGap.transfer('failing')
       expect(await airGap.checkOut('failing', 'main')).toBe(expected)
     }
   })

@@ -54,7 +54,7 @@ afterAll(() => testbed[Symbol.asyncDispose]())
 async function createSidecar(files: Files, config: Record<string, unknown> = {}) {
   const directory = testbed.newPath()
   const { config: settings = {} } = testbed.options({ seed: './seed', listen: { port: 0, tls: 'off' }, ...config })
-  const options = { origin: testbed.origin, config: settings, folder: directory }
+  const options = { origin: testbed.origin, config: settings, directory }
   const pathOf = (name: string) => join(directory, 'seed', name)
   const write = async (more: Files) => {
     for (const [name, content] of Object.entries(more)) {

@@ -258,9 +258,9 @@ describe.runIf(hasGpg)('signed exports', () => {
       const page = await readFile(new URL('../../../../docs/admin-api.md', import.meta.url), 'utf8')
       const [setUp = ''] = blocksOf('admin-api.md', 'sh')
       const line = `${/^admin .*\/import.*/m.exec(page)?.[0]} ${/`(--url-query signature.*?)`/.exec(page)?.[1]}`
-      await writeFiles({ 'mirror.tar': tar, 'mirror.tar.asc': armored([untrusted, rsa]) }, sealed.folder)
+      await writeFiles({ 'mirror.tar': tar, 'mirror.tar.asc': armored([untrusted, rsa]) }, sealed.directory)
       const script = `${setUp.replace('https://localhost:8444/', sealed.adminUrl)}\n${line}`
-      const { stdout } = await promisify(execFile)('bash', ['-euc', script], { cwd: sealed.folder })
+      const { stdout } = await promisify(execFile)('bash', ['-euc', script], { cwd: sealed.directory })
       expect(JSON.parse(stdout).signer).toMatchObject({ fingerprint: fingerprintOf(rsa), keyExpired: false })
     })
 
@@ -313,13 +313,13 @@ describe.runIf(hasGpg)('signed exports', () => {
       ['a copy of a key from before its revocation', () => [beforeRevocation, ...trusted], /second, different copy/],
     ])('startup fails if trustedExportKeys has %s', async (_name, keys, message) => {
       await expect(
-        startMirror({ ...testbed.options({ trustedExportKeys: keys() }), folder: testbed.newPath() }),
+        startMirror({ ...testbed.options({ trustedExportKeys: keys() }), directory: testbed.newPath() }),
       ).rejects.toThrow(message)
     })
 
     test('trustedExportKeys stays in effect if it vanishes from a possibly truncated configuration file', async () => {
       await using mirror = await spawnMirror(testbed.options({ trustedExportKeys: trusted }))
-      await prepareFolder({ ...testbed.options(), folder: mirror.folder })
+      await prepareFolder({ ...testbed.options(), directory: mirror.directory })
       await expect.poll(() => mirror.logText).toContain('no longer has the section')
       expect((await importFiles(mirror, { 'a.tar': tar })).stderr).toContain('no signature came')
     })
@@ -355,7 +355,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       await using disk = (await mountSmallDisk('30m')) ?? skip('cannot mount')
       await using mirror = await spawnMirror({
         ...testbed.options({ mode: 'sealed', trustedExportKeys: trusted }),
-        folder: disk.path,
+        directory: disk.path,
       })
       const signature = gpg.sign(tar, [rsa])
       const usedMegabytes = async () => {
@@ -383,7 +383,7 @@ describe.runIf(hasGpg)('signed exports', () => {
 
   test('a seed needs the signature beside each export, as doctor predicts', async () => {
     const directory = testbed.newPath()
-    const options = { ...testbed.options({ seed: './seed', trustedExportKeys: trusted }), folder: directory }
+    const options = { ...testbed.options({ seed: './seed', trustedExportKeys: trusted }), directory }
     await prepareFolder(options)
     const cases: [Files, RegExp][] = [
       [{ 'a.tar.gz': gzipSync(tar) }, /no signature came/],

@@ -114,7 +114,7 @@ describe('download metadata that contradicts SHA256SUMS', () => {
       clock.advance(60_000)
       expect(platformsIn(await mirror.version(provider, '1.0.0'))).toEqual([...PLATFORMS].sort())
       expect((await mirror.archive(provider, '1.0.0', platform)).status).toBe(200)
-      expect(repaired.struck).toBeGreaterThan(0)
+      expect(repaired.hitCount).toBeGreaterThan(0)
     },
   )
 })

@@ -157,7 +157,7 @@ describe('an origin that mixes the files of an old and a new release', () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     const once = origin.fault({ kind: 'sums', times: 1 }, { body: old.sums })
     expect(await digestsIn(mirror)).toEqual(digestsOf(current))
-    expect(once.struck).toBe(1)
+    expect(once.hitCount).toBe(1)
     expect(origin.count('sums')).toBe(2)
   })
 })

@@ -23,8 +23,8 @@ async function serve(repositories: Partial<Repositories>, maxStallMs?: number): 
   )
   const listener = createPublicListener(app, {
     ...openToAll,
-    account: { end: () => undefined },
-    findRefusal: () => undefined,
+    recorder: { end: () => undefined },
+    findRejection: () => undefined,
   })
   const server = createServer(listener)
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -57,9 +57,9 @@ async function* endless(): AsyncGenerator<Buffer> {
 
 it('the connection is closed if a git client stops reading its pack', async () => {
   const ended = Promise.withResolvers<string>()
-  const answer: Repositories['answer'] = (_view, _address, _request, send) =>
+  const serveUploadPack: Repositories['serveUploadPack'] = (_view, _address, _request, send) =>
     send(endless()).catch(() => ended.resolve('ended'))
-  const { client } = await connectTo(await serve({ answer }, 200))
+  const { client } = await connectTo(await serve({ serveUploadPack }, 200))
   client.write(PACK)
   expect(await ended.promise).toBe('ended')
 })
@@ -72,7 +72,7 @@ it('a git client that disconnects during the fetch does not keep its repository 
       state.isFetching = true
       return fetch.promise
     },
-    answer: (_view, _address, _request, send) =>
+    serveUploadPack: (_view, _address, _request, send) =>
       send(endless()).finally(() => {
         state.hasEnded = true
       }),
@@ -101,7 +101,7 @@ it('each step of concurrent clones runs in its own event loop tick, so other req
       if (ticks.push(tick()) === CLIENTS) fetch.resolve('miss')
       return fetch.promise
     },
-    answer: (_view, _address, _request, send) => send(chunks()),
+    serveUploadPack: (_view, _address, _request, send) => send(chunks()),
   })
   const clients: Socket[] = []
   while (clients.length < CLIENTS) clients.push((await connectTo(server)).client)
@@ -137,7 +137,7 @@ it('large git requests share 32 MiB and get 503 in a flood, while small requests
   const release = Promise.withResolvers<void>()
   const held = { now: 0, peak: 0 }
   const server = await serve({
-    answer: async (_view, _address, { body: { length } = [] }, send) => {
+    serveUploadPack: async (_view, _address, { body: { length } = [] }, send) => {
       held.now += length
       held.peak = Math.max(held.peak, held.now)
       if (length > MIB) await release.promise
@@ -169,7 +169,7 @@ it.each([
 ])(
   'a git request that is %s gets 400 with the reason, and releases its memory',
   async (_, encoding, create, message) => {
-    const server = await serve({ answer: (_view, _address, _request, send) => send(done()) })
+    const server = await serve({ serveUploadPack: (_view, _address, _request, send) => send(done()) })
     const agent = new Agent({ keepAlive: true, maxSockets: 1 })
     onTestFinished(() => agent.destroy())
     const body = create()

@@ -20,7 +20,7 @@ beforeEach(async () => {
   const metrics = new Metrics({ origins: [], perProvider: false })
   const routes = createHealthRoutes({ lifecycle: () => lifecycle, metrics })
   const server = createServer(
-    createRequestListener(routes, { account: new RequestAccount({ log: silentLog(), metrics }) }),
+    createRequestListener(routes, { recorder: new RequestAccount({ log: silentLog(), metrics }) }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -54,7 +54,7 @@ test('tar extracts a packed module with its contents, modes, and long or non-ASC
   const tar = gunzipSync(bytes)
   expect(packed.tarDigest).toBe(createHash('sha256').update(tar).digest('hex'))
   expect(packed.unpackedBytes).toBe(Object.values(FILES).reduce((sum, text) => sum + Buffer.byteLength(text), 0))
-  await using directory = await SourceFolder.make({ 'x.tar.gz': '' })
+  await using directory = await SourceFolder.create({ 'x.tar.gz': '' })
   const { writeFile, readFile, stat } = await import('node:fs/promises')
   await writeFile(`${directory.path}/x.tar.gz`, bytes)
   directory.run('tar', '-xzf', 'x.tar.gz')

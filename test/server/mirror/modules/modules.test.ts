@@ -72,7 +72,7 @@ describe('slow module fetches', () => {
     await Promise.all(
       Array.from({ length: 30 }, (_, count) => modules.get(everything, moduleId(`net${count}`), newCall())),
     )
-    expect([upstream.opened, upstream.mostAtOnce]).toEqual([30, 8])
+    expect([upstream.opened, upstream.maxConcurrent]).toEqual([30, 8])
   })
 })
 
@@ -196,8 +196,8 @@ describe('modules from git repositories', () => {
 
 describe('a module whose archive was evicted', () => {
   async function evict(parts: ReturnType<typeof createModuleParts>): Promise<void> {
-    const record = await parts.cachedModules.find(net)
-    await withLock(parts.cachedModules, net, (locked) => locked.deleteItem(''))
+    const record = await parts.moduleStore.find(net)
+    await withLock(parts.moduleStore, net, (locked) => locked.deleteItem(''))
     await parts.blobs.delete(record?.state.digest ?? '')
   }
 
@@ -220,7 +220,7 @@ describe('a module whose archive was evicted', () => {
     await evict(parts)
     parts.upstream.text = '# other\n'
     expect(await failureOf(parts.modules.get(everything, net, newCall()))).toMatchObject({ code: 'RELEASE_CHANGED' })
-    await withLock(parts.cachedModules, net, (locked) => locked.clear({ forget: true }))
+    await withLock(parts.moduleStore, net, (locked) => locked.clear({ forget: true }))
     parts.clock.advance(20_000)
     expect(await parts.modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
@@ -241,7 +241,7 @@ describe('a module whose archive was evicted', () => {
     const parts = createModuleParts()
     await parts.modules.get(everything, net, newCall())
     await evict(parts)
-    expect(await parts.cachedModules.cachedVersions(net.address)).toEqual([])
+    expect(await parts.moduleStore.cachedVersions(net.address)).toEqual([])
     expect(parts.inventory.count('module')).toBe(0)
   })
 })

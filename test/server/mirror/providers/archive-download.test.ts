@@ -15,12 +15,12 @@ async function publishBoth(): Promise<{ parts: TestParts; asked: string[]; unsig
   const [unsigned, signed, asked] = [new ScriptedUpstream(), new ScriptedUpstream(), [] as string[]]
   await unsigned.publish('1.0.0', { bytes: () => bytes })
   await signed.publish('1.0.0', { bytes: () => bytes, key })
-  const findUnsafety = async (path: string) => {
+  const findUnsafeEntry = async (path: string) => {
     asked.push(path)
     return 'an entry has a path outside the directory'
   }
   const upstreamFor = (host: string) => (host === gadget.hostname ? signed : unsigned)
-  return { parts: createParts({ upstreamFor, findUnsafety }), asked, unsigned }
+  return { parts: createParts({ upstreamFor, findUnsafeEntry }), asked, unsigned }
 }
 
 async function open({ archives }: TestParts, address: typeof widget): Promise<number> {
@@ -31,8 +31,8 @@ async function open({ archives }: TestParts, address: typeof widget): Promise<nu
 it('an unsigned archive that cannot be read from disk is a storage error, not an unsafe archive', async () => {
   const upstream = new ScriptedUpstream()
   await upstream.publish('1.0.0', { bytes: () => bytes })
-  const findUnsafety = () => Promise.reject(Object.assign(new Error('EIO: i/o error'), { code: 'EIO' }))
-  const parts = createParts({ upstreamFor: () => upstream, findUnsafety })
+  const findUnsafeEntry = () => Promise.reject(Object.assign(new Error('EIO: i/o error'), { code: 'EIO' }))
+  const parts = createParts({ upstreamFor: () => upstream, findUnsafeEntry })
   expect(await failureOf(open(parts, widget))).toMatchObject({ code: 'STORAGE_FAILED' })
 })
 
@@ -46,7 +46,7 @@ describe('an unsafe archive', () => {
     })
     expect(error.message).toContain('linux_amd64')
     expect(await parts.blobs.stat(digest)).toBeUndefined()
-    expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
+    expect(await parts.providerStore.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
   it('a signed archive is not checked for unsafe entries', async () => {
@@ -62,7 +62,7 @@ describe('an unsafe archive', () => {
     }
     expect(await failureOf(open(parts, widget))).toMatchObject({ code: 'ARCHIVE_UNSAFE' })
     expect(await parts.blobs.stat(digest)).toBeDefined()
-    const { archives } = await parts.cachedProviders.find(widgetV1)
+    const { archives } = await parts.providerStore.find(widgetV1)
     expect(archives.get(formatPlatform(platform))).toBeUndefined()
   })
 
@@ -72,6 +72,6 @@ describe('an unsafe archive', () => {
     const parts = createParts({ blobs })
     await parts.upstream.publish('1.0.0')
     expect(await failureOf(open(parts, widget))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect((await parts.cachedProviders.find(widgetV1)).archives.size).toBe(0)
+    expect((await parts.providerStore.find(widgetV1)).archives.size).toBe(0)
   })
 })

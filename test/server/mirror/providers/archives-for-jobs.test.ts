@@ -13,8 +13,8 @@ async function published(options: Parameters<typeof createParts>[0] = {}): Promi
   return parts
 }
 
-function obtain({ archives }: TestParts, leaving: AbortSignal) {
-  return archives.get(linux, { call: { ...newCall(), leaving } })
+function obtain({ archives }: TestParts, cancelSignal: AbortSignal) {
+  return archives.get(linux, { call: { ...newCall(), cancelSignal } })
 }
 
 /** Never responds, and records the abort reason. */
@@ -36,19 +36,19 @@ describe('an archive that a job fetches', () => {
     const { signal } = new AbortController()
     const { value, outcome } = await obtain(parts, signal)
     expect([outcome, value.digest]).toEqual(['miss', parts.upstream.digest('1.0.0', 'linux_amd64')])
-    const { asked } = parts.upstream
-    const before = asked.length
+    const { requests } = parts.upstream
+    const before = requests.length
     expect(await obtain(parts, signal)).toMatchObject({ outcome: 'hit', value: { digest: value.digest } })
-    expect(asked.length).toBe(before)
+    expect(requests.length).toBe(before)
   })
 
   it('an archive download reports its progress to the job', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()
     const reports: unknown[] = []
-    parts.upstream.pieces = (bytes) => slowly(bytes, gate.promise)
+    parts.upstream.toChunks = (bytes) => slowly(bytes, gate.promise)
     const done = parts.archives.get(linux, {
-      call: { ...newCall(), leaving: new AbortController().signal },
+      call: { ...newCall(), cancelSignal: new AbortController().signal },
       onProgress: (arrived) => {
         if (arrived.bytes === 0) return
         reports.push({ ...arrived })
@@ -79,7 +79,7 @@ describe('a canceled job', () => {
       parts.upstream[step] = (...args: unknown[]) => wait(args.at(-1) as AbortSignal)
       const leaving = new AbortController()
       const outcome = failureOf(obtain(parts, leaving.signal))
-      await expect.poll(() => parts.upstream.asked.length).toBeGreaterThan(0)
+      await expect.poll(() => parts.upstream.requests.length).toBeGreaterThan(0)
       await settle()
       const reason = new Error('cancelled')
       leaving.abort(reason)

@@ -41,8 +41,8 @@ function describeArchive({ archives }: TestParts, id = linux) {
   return archives.describe(id, newCall())
 }
 
-async function recordOf({ cachedProviders }: TestParts, id = linux): Promise<ArchiveRecord | undefined> {
-  return (await cachedProviders.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
+async function recordOf({ providerStore }: TestParts, id = linux): Promise<ArchiveRecord | undefined> {
+  return (await providerStore.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
 }
 
 async function published(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
@@ -61,7 +61,7 @@ describe('an archive that is not cached', () => {
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'coalesced' },
     ])
     expect(parts.upstream.count('archive')).toBe(1)
-    expect((await parts.cachedProviders.find(widgetV1)).frozen).toMatchObject({ generation: 1 })
+    expect((await parts.providerStore.find(widgetV1)).frozen).toMatchObject({ generation: 1 })
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     expect(await recordOf(parts)).toMatchObject({
       digest,
@@ -78,13 +78,13 @@ describe('an archive that is not cached', () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { link: '?signature=secret' })
     await open(parts)
-    expect(parts.upstream.asked.at(-1)).toContain('?signature=secret')
+    expect(parts.upstream.requests.at(-1)).toContain('?signature=secret')
     expect(JSON.stringify(await recordOf(parts))).not.toContain('secret')
   })
 
   it('an archive download restarts from the first byte if the origin cannot resume it', async () => {
     const parts = await published()
-    parts.upstream.pieces = function* (bytes) {
+    parts.upstream.toChunks = function* (bytes) {
       yield { kind: 'bytes', bytes: bytes.subarray(0, 7) }
       yield { kind: 'restart' }
       yield { kind: 'bytes', bytes }
@@ -123,7 +123,7 @@ describe('archive deduplication', () => {
     expect(await open(parts, elsewhere)).toMatchObject({ text: 'the same provider at two registries' })
     expect(other.count('archive')).toBe(0)
     expect(await recordOf(parts, elsewhere)).toMatchObject({ address: 'other.example.test/acme/gadget' })
-    expect((await parts.cachedProviders.find({ address: gadget, version: v1 })).frozen).toBeDefined()
+    expect((await parts.providerStore.find({ address: gadget, version: v1 })).frozen).toBeDefined()
   })
 
   it('archives with the same file name but different digests are not deduplicated', async () => {
@@ -141,11 +141,11 @@ describe('checksum mismatches', () => {
   it('an archive with a wrong checksum is downloaded once more, with refreshed metadata', async () => {
     const parts = await published()
     let wrong = 1
-    parts.upstream.pieces = function* (bytes) {
+    parts.upstream.toChunks = function* (bytes) {
       yield { kind: 'bytes', bytes: wrong-- > 0 ? Buffer.from('something else') : bytes }
     }
     expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
-    expect(parts.upstream.asked.filter((each) => !each.startsWith('versions'))).toEqual([
+    expect(parts.upstream.requests.filter((each) => !each.startsWith('versions'))).toEqual([
       `release ${PLATFORMS.join(' ')}`,
       expect.stringContaining('archive'),
       `release ${PLATFORMS.join(' ')}`,
@@ -155,7 +155,7 @@ describe('checksum mismatches', () => {
 
   it('an archive that fails its checksum twice is rejected with both digests, and not stored', async () => {
     const parts = await published()
-    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     const error = await failureOf(open(parts))
     const expected = parts.upstream.digest('1.0.0', 'linux_amd64')
     const actual = sha256(Buffer.from('something else'))
@@ -165,25 +165,25 @@ describe('checksum mismatches', () => {
     expect(parts.upstream.count('archive')).toBe(2)
     expect(parts.observed.filter((event) => event === 'judged CHECKSUM_MISMATCH')).toHaveLength(1)
     expect(await parts.blobs.stat(actual)).toBeUndefined()
-    expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
+    expect(await parts.providerStore.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
   it('a rejected archive is retried only after five minutes, a changed release, or an explicit reset', async () => {
     const parts = await published()
-    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     const expectRejected = async (): Promise<void> =>
       expect(await failureOf(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
     await expectRejected()
-    const requested = [...parts.upstream.asked]
+    const requested = [...parts.upstream.requests]
     for (let repeat = 0; repeat < 3; repeat++) await expectRejected()
-    expect(parts.upstream.asked).toEqual(requested)
-    parts.archives.forgetRefusals(widgetV1)
+    expect(parts.upstream.requests).toEqual(requested)
+    parts.archives.clearRejections(widgetV1)
     await expectRejected()
     expect(parts.upstream.count('archive')).toBe(4)
     parts.clock.advance(5 * 60_000)
     await expectRejected()
     expect(parts.upstream.count('archive')).toBe(6)
-    parts.upstream.pieces = (bytes) => [{ kind: 'bytes', bytes }]
+    parts.upstream.toChunks = (bytes) => [{ kind: 'bytes', bytes }]
     await parts.upstream.publish('1.0.0', { generation: 2 })
     await parts.releases.refresh(widgetV1, newCall())
     expect((await open(parts)).text).toContain('generation 2')
@@ -204,7 +204,7 @@ describe('expired download URLs', () => {
     await parts.releases.get(widgetV1, newCall())
     await parts.upstream.publish('1.0.0', { link: '?signature=2' })
     expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
-    expect(parts.upstream.asked.filter((each) => each.startsWith('archive'))).toEqual([
+    expect(parts.upstream.requests.filter((each) => each.startsWith('archive'))).toEqual([
       expect.stringMatching(/signature=1$/),
       expect.stringMatching(/signature=2$/),
     ])
@@ -242,7 +242,7 @@ describe('a release that changes during the download', () => {
     // The first response still has the old bytes.
     const old = Buffer.from('1.0.0 linux_amd64 generation 1')
     let first = true
-    parts.upstream.pieces = function* (bytes) {
+    parts.upstream.toChunks = function* (bytes) {
       yield { kind: 'bytes', bytes: first ? old : bytes }
       first = false
     }
@@ -256,7 +256,7 @@ describe('a release that changes during the download', () => {
   it('a release that keeps changing during downloads is rejected with a clear message, and not frozen', async () => {
     const parts = await published()
     let generation = 1
-    parts.upstream.pieces = () => {
+    parts.upstream.toChunks = () => {
       const bytes = Buffer.from(`1.0.0 linux_amd64 generation ${generation - 1}`)
       return [{ kind: 'bytes', bytes }]
     }
@@ -267,7 +267,7 @@ describe('a release that changes during the download', () => {
     }
     const error = await failureOf(open(parts))
     expect(error).toMatchObject({ code: 'UPSTREAM_INVALID', message: expect.stringContaining('keeps changing') })
-    expect((await parts.cachedProviders.find(widgetV1)).frozen).toBeUndefined()
+    expect((await parts.providerStore.find(widgetV1)).frozen).toBeUndefined()
   })
 })
 
@@ -293,7 +293,7 @@ describe('a crash', () => {
     expect((await failureOf(open(parts))).message).toBe('killed')
     records.crashAt = undefined
     const next = createParts({ ...parts, records })
-    expect(await next.cachedProviders.find(widgetV1)).toMatchObject({ frozen: { generation: 1 }, archives: new Map() })
+    expect(await next.providerStore.find(widgetV1)).toMatchObject({ frozen: { generation: 1 }, archives: new Map() })
     expect((await open(next)).text).toBe('1.0.0 linux_amd64 generation 1')
     expect(parts.upstream.count('archive')).toBe(1)
   })
@@ -368,7 +368,7 @@ describe('resource cleanup', () => {
     expect(await failureOf(open(parts))).toMatchObject({ code: 'STORAGE_FULL' })
     expect([blobs.incoming, parts.upstream.openArchives]).toEqual([0, 0])
     blobs.fullAtAppend = false
-    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
     await failureOf(open(parts))
     expect([blobs.incoming, parts.upstream.openArchives]).toEqual([0, 0])
     expect(parts.observed.filter((each) => each.startsWith('downloading')).length % 2).toBe(0)
@@ -390,7 +390,7 @@ describe('an archive that is cached', () => {
   it('a cached archive is fetched again if its file was lost', async () => {
     const parts = await published()
     await open(parts)
-    await parts.blobs.setAside(parts.upstream.digest('1.0.0', 'linux_amd64'))
+    await parts.blobs.quarantine(parts.upstream.digest('1.0.0', 'linux_amd64'))
     expect(await open(parts)).toEqual({ text: '1.0.0 linux_amd64 generation 1', outcome: 'miss' })
     expect(parts.upstream.count('archive')).toBe(2)
   })
@@ -398,7 +398,7 @@ describe('an archive that is cached', () => {
   it('a lost archive is rejected if the origin now serves different bytes', async () => {
     const parts = await published()
     await open(parts)
-    await parts.blobs.setAside(parts.upstream.digest('1.0.0', 'linux_amd64'))
+    await parts.blobs.quarantine(parts.upstream.digest('1.0.0', 'linux_amd64'))
     await parts.upstream.publish('1.0.0', { generation: 2 })
     expect(await failureOf(open(parts))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
     expect(parts.observed).toContain('changed')
@@ -423,10 +423,10 @@ describe('ArchiveCache.describe', () => {
   it('describing a cached archive returns its digest and size without an origin request', async () => {
     const parts = await published()
     await open(parts)
-    const requested = parts.upstream.asked.length
+    const requested = parts.upstream.requests.length
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     expect(await describeArchive(parts)).toMatchObject({ value: { digest, size: 30 }, outcome: 'hit' })
-    expect(parts.upstream.asked.length).toBe(requested)
+    expect(parts.upstream.requests.length).toBe(requested)
   })
 
   it('describing the archive of an unpublished platform fails with PLATFORM_NOT_FOUND', async () => {
@@ -466,7 +466,7 @@ describe('eviction right after a download', () => {
     blobs.vanish = 2
     const { value } = await parts.archives.open(linux, newCall())
     await value[Symbol.asyncDispose]()
-    expect(parts.upstream.asked.filter((requested) => requested.startsWith('archive'))).toHaveLength(3)
+    expect(parts.upstream.requests.filter((requested) => requested.startsWith('archive'))).toHaveLength(3)
     blobs.vanish = 100
     expect(await failureOf(parts.archives.open(linux, newCall()))).toMatchObject({ code: 'STORAGE_FAILED' })
   })
@@ -474,14 +474,14 @@ describe('eviction right after a download', () => {
 
 it('an archive is not downloaded twice if purge --forget runs during its download', async () => {
   const parts = await published()
-  parts.upstream.beforeArchive = () => writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })
+  parts.upstream.beforeArchive = () => writeTo(parts.providerStore).deleteVersion(widgetV1, { forget: true })
   expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
   expect(parts.upstream.count('archive')).toBe(1)
 })
 
 it('an archive fetch fails and leaves no file if purge --forget interrupts both attempts', async () => {
   const parts: TestParts = await published({
-    findUnsafety: async () => void (await writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })),
+    findUnsafeEntry: async () => void (await writeTo(parts.providerStore).deleteVersion(widgetV1, { forget: true })),
   })
   const remove = parts.blobs.delete.bind(parts.blobs)
   parts.blobs.delete = (digest) => settle().then(() => remove(digest))

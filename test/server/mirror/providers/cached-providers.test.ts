@@ -367,12 +367,12 @@ describe('storage errors', () => {
 })
 
 it('a version can be written only through its lock, and only while that is held', async () => {
-  const { cachedProviders } = openStock()
+  const { providerStore } = openStock()
   // @ts-expect-error The store has no writes of its own.
-  expect(cachedProviders.saveRelease).toBeUndefined()
+  expect(providerStore.saveRelease).toBeUndefined()
   // @ts-expect-error Nor has its reader.
-  expect(cachedProviders.records.saveRelease).toBeUndefined()
-  const version = await cachedProviders.lock(widgetV1)
+  expect(providerStore.records.saveRelease).toBeUndefined()
+  const version = await providerStore.lock(widgetV1)
   version[Symbol.dispose]()
   await expect(version.saveRelease(release)).rejects.toThrow('no longer locked')
 })

@@ -51,7 +51,7 @@ async function withCachedMetadata(options: Parameters<typeof createParts>[0] = {
 async function withCachedArchive(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
   const parts = await withCachedMetadata(options)
   await download(parts)
-  const { digest } = (await parts.cachedProviders.find(widgetV1)).archives.get('linux_amd64') ?? {}
+  const { digest } = (await parts.providerStore.find(widgetV1)).archives.get('linux_amd64') ?? {}
   if (digest === undefined) throw new Error('nothing is held')
   if (options?.hasher === undefined) await expect.poll(() => parts.hashes.find(digest)).toBeDefined()
   for (const request of Object.values(requests)) await request(parts)
@@ -74,11 +74,11 @@ describe.each(both)('a cached %s response', (route) => {
   it('a cached response stays valid until exactly the end of the freshness period', async () => {
     const parts = await withCachedMetadata()
     const cached = await getCacheable(parts, route)
-    parts.upstream.asked.length = 0
+    parts.upstream.requests.length = 0
     parts.clock.advance(freshness.freshForMs - 1)
     expect(cached.isCurrent()).toBe(true)
     expect(await requests[route](parts)).toMatchObject({ value: cached.value, outcome: 'hit' })
-    expect(parts.upstream.asked).toEqual([])
+    expect(parts.upstream.requests).toEqual([])
     parts.clock.advance(1)
     expect(cached.isCurrent()).toBe(false)
   })
@@ -130,10 +130,10 @@ describe.each(both)('a cached %s response', (route) => {
   it("writing a provider's record invalidates its responses, even those that are still being built", async () => {
     const parts = await withCachedArchive()
     const cached = await getCacheable(parts, route)
-    const { release } = await parts.cachedProviders.find(widgetV1)
+    const { release } = await parts.providerStore.find(widgetV1)
     if (release === undefined) throw new Error('nothing is held')
     const pending = getCacheable(parts, route)
-    await writeTo(parts.cachedProviders).saveRelease(widgetV1, release)
+    await writeTo(parts.providerStore).saveRelease(widgetV1, release)
     expect(cached.isCurrent()).toBe(false)
     expect((await pending).isCurrent()).toBe(false)
   })
@@ -235,23 +235,20 @@ it('a cached index.json is invalidated when the origin reports that the provider
 describe('cache epochs', () => {
   it('a cache epoch that starts during a write is invalidated when the write completes', async () => {
     const parts = await withCachedArchive()
-    const archive = (await parts.cachedProviders.find(widgetV1)).archives.get('linux_amd64')
+    const archive = (await parts.providerStore.find(widgetV1)).archives.get('linux_amd64')
     if (archive === undefined) throw new Error('nothing is held')
-    const { cachedProviders, records } = createParts(parts)
+    const { providerStore, records } = createParts(parts)
     const children = records.children.bind(records)
     const gate = Promise.withResolvers<void>()
     records.children = async (prefix) => {
       if (prefix.at(-1) === 'versions') await gate.promise
       return children(prefix)
     }
-    void cachedProviders.installableVersions(widget)
-    const saving = writeTo(cachedProviders).saveArchive(
-      { ...widgetV1, platform: parsePlatform('linux_amd64') },
-      archive,
-    )
+    void providerStore.installableVersions(widget)
+    const saving = writeTo(providerStore).saveArchive({ ...widgetV1, platform: parsePlatform('linux_amd64') }, archive)
     await settle()
     // The record is written, but the list of what can be installed is still to be changed.
-    const last = cachedProviders.epochs.of(formatProviderAddress(widget))
+    const last = providerStore.epochs.of(formatProviderAddress(widget))
     gate.resolve()
     await saving
     expect(last.isCurrent).toBe(false)

@@ -4,10 +4,10 @@ import { writeTo } from '../locked-writes.ts'
 import { createParts, failureOf, freshness, newCall, widgetV1 } from '../parts-fixture.ts'
 
 it('a platform that only a rejected republish adds fails with RELEASE_CHANGED, not a 404', async () => {
-  const { upstream, releases, cachedProviders, clock } = createParts()
+  const { upstream, releases, providerStore, clock } = createParts()
   await upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
   await releases.get(widgetV1, newCall())
-  await writeTo(cachedProviders).saveFreeze(widgetV1, {
+  await writeTo(providerStore).saveFreeze(widgetV1, {
     format: 1,
     generation: 1,
     pinnedAt: new Date(clock.now()).toISOString(),

@@ -20,7 +20,7 @@ async function withCachedArchive(options: Parameters<typeof createParts>[0] = {}
   await parts.upstream.publish('1.0.0')
   const { value } = await parts.archives.open({ address: widget, version: v1, platform: linux }, newCall())
   await value[Symbol.asyncDispose]()
-  parts.upstream.asked.length = 0
+  parts.upstream.requests.length = 0
   return parts
 }
 
@@ -109,7 +109,7 @@ describe('ProviderVersionLists.list', () => {
       outcome: 'hit',
     })
     expect(await failureOf(list(createParts({ upstreamFor: () => undefined })))).toMatchObject({ code: 'NOT_CACHED' })
-    expect(before.upstream.asked).toEqual([])
+    expect(before.upstream.requests).toEqual([])
   })
 
   it("logs invalid entries in the origin's version list", async () => {

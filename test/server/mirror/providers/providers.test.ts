@@ -93,7 +93,7 @@ it('provider requests for a disallowed origin are denied without contacting it, 
   const parts = createParts()
   await parts.upstream.publish('1.0.0')
   await download(parts)
-  parts.upstream.asked.length = 0
+  parts.upstream.requests.length = 0
   const { providers } = parts
   const nothing = { id: 'nothing', allowsOrigin: () => false }
   const id = { ...widgetV1, platform: parsePlatform('linux_amd64') }
@@ -113,7 +113,7 @@ it('provider requests for a disallowed origin are denied without contacting it, 
   for (const [name, request] of Object.entries(requests)) {
     expect(await failureOf(request()), name).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
   }
-  expect(parts.upstream.asked).toEqual([])
+  expect(parts.upstream.requests).toEqual([])
 })
 
 it('only archives that are actually served count as used', async () => {

@@ -26,9 +26,9 @@ async function getPublished({ releases }: TestParts, platform = linux) {
 }
 
 /** Freezes the version, as caching its first archive does. */
-async function freeze({ cachedProviders, clock }: TestParts): Promise<void> {
+async function freeze({ providerStore, clock }: TestParts): Promise<void> {
   const pinnedAt = new Date(clock.now()).toISOString()
-  await writeTo(cachedProviders).saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
+  await writeTo(providerStore).saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
 }
 
 /** Publishes a version, and requests it once. */
@@ -36,7 +36,7 @@ async function known(options: Parameters<typeof createParts>[0] = {}): Promise<T
   const parts = createParts(options)
   await parts.upstream.publish('1.0.0')
   await get(parts)
-  parts.upstream.asked.length = 0
+  parts.upstream.requests.length = 0
   return parts
 }
 
@@ -46,8 +46,8 @@ describe('a version that is requested for the first time', () => {
     await parts.upstream.publish('1.0.0')
     const results = await Promise.all([get(parts), get(parts)])
     expect(results.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced'])
-    expect(parts.upstream.asked).toEqual(['versions', ALL])
-    const { release } = await parts.cachedProviders.find(widgetV1)
+    expect(parts.upstream.requests).toEqual(['versions', ALL])
+    const { release } = await parts.providerStore.find(widgetV1)
     expect(Object.keys(release?.platforms ?? {})).toEqual([...PLATFORMS])
     expect(release?.complete).toBe(true)
     const { authentication } = release?.platforms.linux_amd64 ?? {}
@@ -61,7 +61,7 @@ describe('a version that is requested for the first time', () => {
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
     parts.clock.advance(freshness.freshForMs - 1)
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
-    expect(parts.upstream.asked).toEqual([])
+    expect(parts.upstream.requests).toEqual([])
     parts.clock.advance(1)
     expect(await get(parts)).toMatchObject({ outcome: 'miss' })
     parts.upstream.beforeRelease = () => {
@@ -119,11 +119,11 @@ describe('a frozen and complete release', () => {
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
     gate.resolve()
     await parts.releases.idle()
-    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64'])
+    expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64'])
     // Confirmed: it is fresh again.
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
     await parts.releases.idle()
-    expect(parts.upstream.asked.length).toBe(2)
+    expect(parts.upstream.requests.length).toBe(2)
   })
 
   it('a frozen release gains a platform that is added to the version list', async () => {
@@ -133,8 +133,8 @@ describe('a frozen and complete release', () => {
     await parts.upstream.publish('1.0.0', { platforms: [...PLATFORMS, 'windows_amd64'] })
     await get(parts)
     await parts.releases.idle()
-    expect(parts.upstream.asked).toEqual(['versions', `${ALL} windows_amd64`])
-    const { release } = await parts.cachedProviders.find(widgetV1)
+    expect(parts.upstream.requests).toEqual(['versions', `${ALL} windows_amd64`])
+    const { release } = await parts.providerStore.find(widgetV1)
     expect(release).toMatchObject({ generation: 1, complete: true, platforms: { windows_amd64: {} } })
     expect(parts.observed).not.toContain('changed')
   })
@@ -146,8 +146,8 @@ describe('a frozen and complete release', () => {
     await parts.upstream.publish('1.0.0', { platforms: [...PLATFORMS, 'windows_amd64'], listed: PLATFORMS })
     await get(parts)
     await parts.releases.idle()
-    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64', ALL])
-    const { release } = await parts.cachedProviders.find(widgetV1)
+    expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64', ALL])
+    const { release } = await parts.providerStore.find(widgetV1)
     expect(release?.platforms).toHaveProperty('windows_amd64')
   })
 
@@ -170,7 +170,7 @@ describe('a frozen and complete release', () => {
         err: { code: 'RELEASE_CHANGED', held: cachedDigest, offered },
       })
     }
-    expect((await parts.cachedProviders.find(widgetV1)).release?.generation).toBe(1)
+    expect((await parts.providerStore.find(widgetV1)).release?.generation).toBe(1)
   })
 
   it('a frozen release is still served after it is withdrawn, and while the origin is down', async () => {
@@ -196,7 +196,7 @@ describe('a frozen and complete release', () => {
     await freeze(parts)
     await parts.upstream.publish('1.0.0', { link: '?signature=new' })
     await parts.releases.refresh(widgetV1, newCall())
-    expect(parts.upstream.asked).toEqual([ALL])
+    expect(parts.upstream.requests).toEqual([ALL])
     expect((await getPublished(parts, darwin)).archiveUrl).toContain('?signature=new')
   })
 })
@@ -211,7 +211,7 @@ describe('a release that is not frozen', () => {
       generation: 2,
       platforms: { linux_amd64: { digest: parts.upstream.digest('1.0.0', 'linux_amd64') } },
     })
-    expect((await parts.cachedProviders.find(widgetV1)).release?.generation).toBe(2)
+    expect((await parts.providerStore.find(widgetV1)).release?.generation).toBe(2)
     expect(parts.observed.filter((each) => each === 'changed').length).toBe(1)
     expect(parts.lines.find(({ msg }) => msg === 'an origin changed a release')).toMatchObject({ adopted: true })
   })
@@ -360,7 +360,7 @@ describe('inconsistent metadata and checksums', () => {
   /** Serves the metadata of one generation with the checksums of another, `times` times. */
   function mix({ upstream }: TestParts, times: number): void {
     let left = times
-    upstream.claim = (claim) => {
+    upstream.transformRelease = (claim) => {
       if (left-- <= 0) return claim
       const platforms = claim.platforms.map((each) =>
         each.kind === 'published' ? { ...each, shasum: upstream.digest('0.9.0', 'linux_amd64') } : each,
@@ -393,7 +393,7 @@ describe('a provider that was signed once', () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { key })
     await get(parts)
-    expect(await parts.cachedProviders.findTrust(widget)).toMatchObject({ version: '1.0.0', keyId: key.keyId })
+    expect(await parts.providerStore.findTrust(widget)).toMatchObject({ version: '1.0.0', keyId: key.keyId })
     await parts.upstream.publish('1.1.0')
     for (const each of [parts, createParts({ ...parts })]) {
       const unsigned = each.releases.get({ address: widget, version: assertVersion('1.1.0') }, newCall())
@@ -450,14 +450,14 @@ describe('a full disk', () => {
     blobs.full = true
     expect((await get(parts)).value.release.complete).toBe(true)
     expect((await get(parts)).value.release.complete).toBe(true)
-    expect((await parts.cachedProviders.find(widgetV1)).release).toBeUndefined()
+    expect((await parts.providerStore.find(widgetV1)).release).toBeUndefined()
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     const openArchive = () => parts.archives.open({ ...widgetV1, platform: linux }, newCall())
     expect(await failureOf(openArchive())).toMatchObject({ code: 'STORAGE_FULL' })
     blobs.full = false
     await get(parts)
     expect((await openArchive()).value.digest).toBe(digest)
-    expect((await parts.cachedProviders.find(widgetV1)).release?.complete).toBe(true)
+    expect((await parts.providerStore.find(widgetV1)).release?.complete).toBe(true)
   })
 
   it('a new platform that cannot be recorded fails with STORAGE_FULL, not as a changed release', async () => {
@@ -481,7 +481,7 @@ describe('a sealed mirror', () => {
     expect(await get(sealed)).toMatchObject({ outcome: 'hit' })
     const other = sealed.releases.get({ address: widget, version: assertVersion('9.9.9') }, newCall())
     expect(await failureOf(other)).toMatchObject({ code: 'NOT_CACHED' })
-    expect(before.upstream.asked).toEqual([])
+    expect(before.upstream.requests).toEqual([])
   })
 })
 
@@ -514,7 +514,7 @@ describe('a release with many platforms', () => {
     expect([value.problems.size, value.unanswered]).toEqual([0, undefined])
     gate.resolve()
     await parts.releases.idle()
-    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64', `release ${many.join(' ')}`])
+    expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64', `release ${many.join(' ')}`])
     const known = (await get(parts)).value
     expect([Object.keys(known.release.platforms).sort(), known.release.complete]).toEqual([many, true])
     expect(parts.lines.filter(({ level }) => level === 'warn')).toEqual([])
@@ -527,7 +527,7 @@ describe('a release with many platforms', () => {
     await get(parts)
     const digest = parts.upstream.digest('1.0.0', 'windows_amd64')
     expect(await getPublished(parts, windows)).toMatchObject({ digest })
-    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64', 'release windows_amd64'])
+    expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64', 'release windows_amd64'])
     parts.shutdown.abort()
   })
 

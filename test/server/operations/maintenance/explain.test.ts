@@ -33,7 +33,11 @@ async function createExplainer(options: PartsOptions = {}, { isSealed = false } 
     now: maintenance.clock.now,
     freshForMs: () => freshness.freshForMs,
   })
-  return { ...maintenance, explain, ask: (version?: string) => explain.explain(everything, 'acme/widget', version) }
+  return {
+    ...maintenance,
+    explain,
+    explainWidget: (version?: string) => explain.explain(everything, 'acme/widget', version),
+  }
 }
 
 /** As `about verdict [CODE]`. */
@@ -60,26 +64,28 @@ describe('explaining a provider', () => {
   })
 
   it('reports a provider that was never requested, without querying the origin', async () => {
-    const { ask, upstream } = await createExplainer()
+    const { explainWidget, upstream } = await createExplainer()
     await upstream.publish('1.0.0')
-    expect((await ask()).summary).toMatch(/was not requested recently.*no version is cached/)
-    expect((await ask('1.0.0')).summary).toMatch(/is unknown: no client has requested it/)
-    expect(upstream.asked).toEqual([])
+    expect((await explainWidget()).summary).toMatch(/was not requested recently.*no version is cached/)
+    expect((await explainWidget('1.0.0')).summary).toMatch(/is unknown: no client has requested it/)
+    expect(upstream.requests).toEqual([])
   })
 
   it('reports a fresh version list, then a stale one, then an unreachable origin', async () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
     await parts.providerLists.list(widget, newCall())
-    expect(await parts.ask()).toMatchObject({ summary: expect.stringMatching(/is listed; no version is cached/) })
-    expect(summarizeFindings(await parts.ask())).toEqual(['policy ok', 'list ok', 'archive missing'])
+    expect(await parts.explainWidget()).toMatchObject({
+      summary: expect.stringMatching(/is listed; no version is cached/),
+    })
+    expect(summarizeFindings(await parts.explainWidget())).toEqual(['policy ok', 'list ok', 'archive missing'])
     parts.clock.advance(freshness.freshForMs)
-    const old = await parts.ask()
+    const old = await parts.explainWidget()
     expect(summarizeFindings(old)).toContain('list stale')
     expect(old.findings[1]).toMatchObject({ text: expect.stringContaining('The list is from 5 minutes ago') })
     parts.upstream.beforeVersions = () => Promise.reject(outage())
     await parts.providerLists.list(widget, newCall())
-    expect(await parts.ask()).toMatchObject({
+    expect(await parts.explainWidget()).toMatchObject({
       summary: expect.stringContaining('its origin cannot be reached (UPSTREAM_UNREACHABLE)'),
     })
   })
@@ -87,9 +93,9 @@ describe('explaining a provider', () => {
   it('reports that a provider does not exist at its origin', async () => {
     const parts = await createExplainer()
     await failureOf(parts.providerLists.list(widget, newCall()))
-    expect(summarizeFindings(await parts.ask())).toContain('list missing PROVIDER_NOT_FOUND')
-    expect((await parts.ask()).summary).toMatch(/does not exist at its origin/)
-    expect((await parts.ask('1.0.0')).summary).toMatch(/is not available: its origin does not list it/)
+    expect(summarizeFindings(await parts.explainWidget())).toContain('list missing PROVIDER_NOT_FOUND')
+    expect((await parts.explainWidget()).summary).toMatch(/does not exist at its origin/)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(/is not available: its origin does not list it/)
   })
 })
 
@@ -98,7 +104,7 @@ describe('explaining a provider version', () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0', { key })
     const digest = await download(parts)
-    const explanation = await parts.ask('1.0.0')
+    const explanation = await parts.explainWidget('1.0.0')
     expect(explanation.summary).toMatch(/1\.0\.0 is listed and served; 1 archive is cached\.$/)
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
     expect(summarizeFindings(explanation)).toEqual([
@@ -123,7 +129,7 @@ describe('explaining a provider version', () => {
     const parts = await createExplainer({ signatures: 'required' })
     await parts.upstream.publish('1.0.0')
     await failureOf(download(parts))
-    const explanation = await parts.ask('1.0.0')
+    const explanation = await parts.explainWidget('1.0.0')
     expect(explanation.summary).toMatch(/is rejected \(SIGNATURE_REQUIRED\)/)
     expect(summarizeFindings(explanation)).toContain('origin refused SIGNATURE_REQUIRED')
   })
@@ -134,7 +140,7 @@ describe('explaining a provider version', () => {
     const cachedDigest = await download(parts)
     await parts.upstream.publish('1.0.0', { generation: 2 })
     await parts.releases.refresh(widgetV1, newCall())
-    const explanation = await parts.ask('1.0.0')
+    const explanation = await parts.explainWidget('1.0.0')
     expect(explanation.summary).toMatch(/is served as it was first installed; its origin now offers different content/)
     const changed = explanation.findings.find(({ verdict }) => verdict === 'changed')
     expect(changed).toMatchObject({ about: 'release', code: 'RELEASE_CHANGED' })
@@ -145,15 +151,17 @@ describe('explaining a provider version', () => {
   it('reports an archive that failed its checksum, and an archive whose file is missing', async () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
-    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('wrong') }]
     await failureOf(download(parts))
-    expect(summarizeFindings(await parts.ask('1.0.0'))).toContain('archive linux_amd64 refused CHECKSUM_MISMATCH')
-    parts.upstream.pieces = (bytes) => [{ kind: 'bytes', bytes }]
-    parts.archives.forgetRefusals(widgetV1)
+    expect(summarizeFindings(await parts.explainWidget('1.0.0'))).toContain(
+      'archive linux_amd64 refused CHECKSUM_MISMATCH',
+    )
+    parts.upstream.toChunks = (bytes) => [{ kind: 'bytes', bytes }]
+    parts.archives.clearRejections(widgetV1)
     const digest = await download(parts)
-    expect(summarizeFindings(await parts.ask('1.0.0'))).toContain('archive linux_amd64 ok')
+    expect(summarizeFindings(await parts.explainWidget('1.0.0'))).toContain('archive linux_amd64 ok')
     await parts.blobs.delete(digest)
-    const explanation = await parts.ask('1.0.0')
+    const explanation = await parts.explainWidget('1.0.0')
     expect(summarizeFindings(explanation)).toContain('archive linux_amd64 damaged')
     expect(explanation.summary).toMatch(/one of its files is missing or damaged/)
   })
@@ -166,47 +174,49 @@ describe('explaining a provider version', () => {
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.beforeVersions = () => Promise.reject(outage())
     await parts.providerLists.list(widget, newCall())
-    expect((await parts.ask('1.0.0')).summary).toMatch(/is served from the cache.*UPSTREAM_UNREACHABLE/)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(/is served from the cache.*UPSTREAM_UNREACHABLE/)
     parts.upstream.beforeVersions = () => undefined
     parts.upstream.withdraw('1.0.0')
     await parts.providerLists.fetch(widget, newCall())
-    expect((await parts.ask('1.0.0')).summary).toMatch(/although its origin does not list it anymore/)
-    expect((await parts.ask('9.0.0')).summary).toMatch(/is not available: its origin does not list it/)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(/although its origin does not list it anymore/)
+    expect((await parts.explainWidget('9.0.0')).summary).toMatch(/is not available: its origin does not list it/)
   })
 
   it('reports that a version without a cached archive depends on its origin', async () => {
     const parts = await createExplainer()
     await parts.upstream.publish('1.0.0')
     await parts.releases.getPackage({ ...widgetV1, platform: linux }, newCall())
-    expect((await parts.ask('1.0.0')).summary).toMatch(/not cached: its archives are fetched when/)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(/not cached: its archives are fetched when/)
     parts.upstream.beforeArchive = () => Promise.reject(outage())
     await failureOf(download(parts))
     const duringOutage = /may not be available: it is not cached, and its origin .*\(UPSTREAM_UNREACHABLE\)/
-    expect((await parts.ask('1.0.0')).summary).toMatch(duringOutage)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(duringOutage)
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.beforeVersions = () => Promise.reject(outage())
     await parts.providerLists.list(widget, newCall())
-    expect((await parts.ask('1.0.0')).summary).toMatch(duringOutage)
+    expect((await parts.explainWidget('1.0.0')).summary).toMatch(duringOutage)
   })
 
   it('a sealed mirror explains versions from its cache alone', async () => {
     const online = await createExplainer()
     await online.upstream.publish('1.0.0')
     await download(online)
-    const { ask } = await createExplainer(online, { isSealed: true })
-    expect((await ask('1.0.0')).summary).toMatch(/is served from the cache: 1 archive\.$/)
-    expect((await ask('2.0.0')).summary).toMatch(/is not available: it is not cached, and this mirror is sealed/)
-    expect((await ask()).summary).toMatch(/is served: 1 version is cached/)
+    const { explainWidget } = await createExplainer(online, { isSealed: true })
+    expect((await explainWidget('1.0.0')).summary).toMatch(/is served from the cache: 1 archive\.$/)
+    expect((await explainWidget('2.0.0')).summary).toMatch(
+      /is not available: it is not cached, and this mirror is sealed/,
+    )
+    expect((await explainWidget()).summary).toMatch(/is served: 1 version is cached/)
   })
 
   it('a sealed mirror advises importing a lost file, and never promises to fetch it', async () => {
     const online = await createExplainer()
     await online.upstream.publish('1.0.0')
     const digest = await download(online)
-    await online.cachedProviders.read(widgetV1)
-    const { ask, blobs } = await createExplainer(online, { isSealed: true })
+    await online.providerStore.read(widgetV1)
+    const { explainWidget, blobs } = await createExplainer(online, { isSealed: true })
     await blobs.delete(digest as never)
-    const { summary, findings } = await ask('1.0.0')
+    const { summary, findings } = await explainWidget('1.0.0')
     const allText = [summary, ...findings.map(({ text }) => text)].join('\n')
     expect(allText).toMatch(/import it again/)
     expect(allText).not.toMatch(/fetched again|the mirror fetches it/)

@@ -18,10 +18,10 @@ export const defaultHost = parseHostname('registry.example.test')
 /** Builds refresh and purge on top of provider and module use cases that share their stores. */
 export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
   const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
-  const { records, blobs, inventory, cachedProviders, holds, shutdown, log, clock } = parts
+  const { records, blobs, inventory, providerStore, holds, shutdown, log, clock } = parts
   const module = createModuleParts({ records, blobs, inventory, holds, isSealed })
-  const { cachedModules, lists: moduleLists, archives: moduleArchives } = module
-  const itemRecords = [new PackageItems(cachedProviders), new ModuleItems(cachedModules)]
+  const { moduleStore, lists: moduleLists, archives: moduleArchives } = module
+  const itemRecords = [new PackageItems(providerStore), new ModuleItems(moduleStore)]
   await inventory.start(itemRecords, shutdown.signal)
   const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
   const removal = new ItemRemoval({ itemRecords, holds, pins })
@@ -31,22 +31,19 @@ export async function createMaintenance(options: PartsOptions = {}, { isSealed =
   const kinds: Kinds = {
     provider: createProviderKind({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
     module: createModuleKind({
-      ...{ ...common, cachedModules, moduleLists, moduleArchives, moduleRecorder: module.recorder },
+      ...{ ...common, moduleStore, moduleLists, moduleArchives, moduleRecorder: module.recorder },
       calls: { read: async () => null },
       openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
     }),
   }
   const refresh = new Refresh({ kinds, sources, view: everything, defaultHost })
   const purge = new Purge({ kinds, removal })
-  return { ...parts, module, cachedModules, itemRecords, removal, refresh, pins, purge, kinds, sources }
+  return { ...parts, module, moduleStore, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 
 /** Returns a version's digests by platform: those in its metadata, and those of its stored archives. */
-export async function servedBy(
-  { cachedProviders, blobs }: Pick<TestParts, 'cachedProviders' | 'blobs'>,
-  id: ReleaseId,
-) {
-  const { release, archives } = await cachedProviders.find(id)
+export async function servedBy({ providerStore, blobs }: Pick<TestParts, 'providerStore' | 'blobs'>, id: ReleaseId) {
+  const { release, archives } = await providerStore.find(id)
   const advertised = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
   const archived = await Promise.all(
     [...archives].map(async ([name, { digest }]) => [name, (await blobs.stat(digest))?.digest ?? 'lost'] as const),

@@ -73,9 +73,9 @@ describe('purge', () => {
     const maintenance = await createFilledCache()
     await maintenance.upstream.publish('1.0.0', { key, generation: 2 })
     await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: true })
-    expect(await maintenance.cachedProviders.find(widgetV1)).toMatchObject({ release: undefined, frozen: undefined })
+    expect(await maintenance.providerStore.find(widgetV1)).toMatchObject({ release: undefined, frozen: undefined })
     expect(await download(maintenance)).toBe(maintenance.upstream.digest('1.0.0', 'linux_amd64'))
-    expect((await maintenance.cachedProviders.find(widgetV1)).release?.generation).toBe(1)
+    expect((await maintenance.providerStore.find(widgetV1)).release?.generation).toBe(1)
   })
 
   it('signatures stay required after forgetting one version, until the provider is forgotten', async () => {
@@ -84,7 +84,7 @@ describe('purge', () => {
     await maintenance.upstream.publish('1.0.0')
     expect(await failureOf(download(maintenance))).toMatchObject({ code: 'SIGNATURE_REQUIRED' })
     await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
-    expect(await maintenance.cachedProviders.findTrust(widget)).toBeUndefined()
+    expect(await maintenance.providerStore.findTrust(widget)).toBeUndefined()
     await download(maintenance)
   })
 
@@ -93,10 +93,10 @@ describe('purge', () => {
     await maintenance.pins.put('ci', () => ({ items: [names[0] ?? ''] }))
     const result = await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
     expect(result).toMatchObject({ pinned: [names[0]], removed: [names[1], names[2]] })
-    const { release, frozen, archives } = await maintenance.cachedProviders.find(widgetV1)
+    const { release, frozen, archives } = await maintenance.providerStore.find(widgetV1)
     expect([release?.version, frozen?.generation, [...archives.keys()]]).toEqual(['1.0.0', 1, ['linux_amd64']])
-    expect(await maintenance.cachedProviders.findTrust(widget)).toBeDefined()
-    expect((await maintenance.cachedProviders.find({ address: widget, version: v2 })).release).toBeUndefined()
+    expect(await maintenance.providerStore.findTrust(widget)).toBeDefined()
+    expect((await maintenance.providerStore.find({ address: widget, version: v2 })).release).toBeUndefined()
     expect(await maintenance.blobs.stat(maintenance.digests[0] ?? '')).toBeDefined()
   })
 
@@ -143,7 +143,7 @@ describe('purge', () => {
     const platform = maintenance.purge.purge({ ...scope, platform: linux }, { forget: true })
     expect(await failureOf(platform)).toMatchObject({ code: 'REQUEST_INVALID' })
     expect(await maintenance.purge.purge(scope, { forget: true })).toEqual({ removed: [], pinned: [], bytes: 0 })
-    expect((await maintenance.cachedProviders.find(widgetV1)).release).toBeUndefined()
+    expect((await maintenance.providerStore.find(widgetV1)).release).toBeUndefined()
   })
 
   it('purging a module removes all its unpinned versions', async () => {

@@ -49,7 +49,7 @@ function createCrashingStores(records: RecordStore, blobs: BlobStore, changesLef
     })
   return {
     records: proxy(records, ['put', 'delete']),
-    blobs: proxy(blobs, ['put', 'create', 'delete', 'setAside']),
+    blobs: proxy(blobs, ['put', 'create', 'delete', 'quarantine']),
     died: death.promise,
   }
 }
@@ -100,7 +100,7 @@ describe('a crash while a release is replaced', () => {
       await next.replacement.resume()
       expect(await assertOldOrNew(createParts(stores), staged)).toBe(state)
       expect(await stores.records.children(['replacements'])).toEqual([])
-      expect((await next.cachedProviders.records.readRetired(widgetV1)).size).toBe(0)
+      expect((await next.providerStore.records.readRetired(widgetV1)).size).toBe(0)
       // A crash between deleting a record and its blob leaves an orphan blob, which `verify` finds.
       const stale = await stores.blobs.stat(String(staged.old.archived.linux_amd64))
       if (state === 'old') expect(stale).toBeDefined()

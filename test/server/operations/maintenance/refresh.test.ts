@@ -97,9 +97,9 @@ describe('refreshing a version list', () => {
       )
     await parts.upstream.publish('1.0.0')
     await parts.upstream.publish('2.0.0')
-    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     expect(await outcomes()).toEqual(['CHECKSUM_MISMATCH', 'CHECKSUM_MISMATCH', 'CHECKSUM_MISMATCH'])
-    parts.upstream.pieces = (bytes) => [{ kind: 'bytes', bytes }]
+    parts.upstream.toChunks = (bytes) => [{ kind: 'bytes', bytes }]
     await parts.refresh.refresh({ address: 'acme/widget' }, { accept: false })
     expect(await outcomes()).toEqual(['served', 'served', 'CHECKSUM_MISMATCH'])
   })
@@ -125,7 +125,7 @@ describe('refreshing a version list', () => {
   it('a sealed mirror rejects a refresh', async () => {
     const { refresh, upstream } = await createMaintenance({}, { isSealed: true })
     expect(await failureOf(refresh.refresh(request, { accept: true }))).toMatchObject({ code: 'REQUEST_INVALID' })
-    expect(upstream.asked).toEqual([])
+    expect(upstream.requests).toEqual([])
   })
 })
 
@@ -134,9 +134,9 @@ describe('refreshing a version', () => {
     const parts = await createMaintenance()
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
     await download(parts)
-    parts.upstream.asked.length = 0
+    parts.upstream.requests.length = 0
     expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'unchanged', added: [] })
-    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64'])
+    expect(parts.upstream.requests).toEqual(['versions', 'release linux_amd64'])
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
     expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({
       ...{ version: '1.0.0', outcome: 'grown', added: ['linux_arm64'], changes: [] },
@@ -166,7 +166,7 @@ describe('refreshing a version', () => {
 
   it('refreshing with accept replaces the files for all clients, and deletes the old ones', async () => {
     const parts = await createRepublished()
-    const epoch = parts.cachedProviders.epochs.of('registry.example.test/acme/widget')
+    const epoch = parts.providerStore.epochs.of('registry.example.test/acme/widget')
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({
       ...{ outcome: 'replaced', added: [], changes: expect.arrayContaining([expect.anything()]) },
     })
@@ -176,7 +176,7 @@ describe('refreshing a version', () => {
     expect(await download(parts)).toBe(parts.after.linux_amd64)
     const packages = await parts.providers.listPackages(everything, widgetV1, newCall())
     expect(packages.value.map(({ hashes: [zh] }) => zh)).toEqual(Object.values(parts.after).map((each) => `zh:${each}`))
-    const { release, frozen, archives } = await parts.cachedProviders.find(widgetV1)
+    const { release, frozen, archives } = await parts.providerStore.find(widgetV1)
     expect([release?.generation, frozen?.generation, archives.get('linux_amd64')?.generation]).toEqual([2, 2, 2])
   })
 
@@ -201,7 +201,7 @@ describe('refreshing a version', () => {
       key,
     })
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({ outcome: 'replaced' })
-    const { release, archives } = await parts.cachedProviders.find(widgetV1)
+    const { release, archives } = await parts.providerStore.find(widgetV1)
     expect([...archives.keys()]).toEqual(['linux_arm64'])
     expect(archives.get('linux_arm64')).toMatchObject({
       ...{ digest: same, generation: 2, authentication: release?.platforms.linux_arm64?.authentication },
@@ -213,7 +213,7 @@ describe('refreshing a version', () => {
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
     await download(parts)
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
-    const held = parts.cachedProviders
+    const held = parts.providerStore
     expect(await failureOf(parts.refresh.refresh(request, { accept: false }))).toMatchObject({
       fields: { changes: [{ filename: 'widget_1.0.0_linux_arm64.zip', offered: null }] },
     })
@@ -230,7 +230,7 @@ describe('refreshing a version', () => {
     expect(await servedBy(parts, id)).toEqual({ advertised: parts.before, archived: { linux_amd64: parts.held } })
     const other = await createOriginKey({ createdAt: KEY_MADE_AT })
     await parts.upstream.publish('1.0.0', { generation: 3, key })
-    parts.upstream.claim = (claim) => ({
+    parts.upstream.transformRelease = (claim) => ({
       ...claim,
       platforms: claim.platforms.map((each) =>
         each.kind === 'published' ? { ...each, signingKeys: [{ asciiArmor: other.asciiArmor, document: {} }] } : each,
@@ -267,7 +267,7 @@ describe('refreshing a version', () => {
       ...{ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: parts.held, offered: parts.after.linux_amd64 }] } },
     })
     await again.refresh.refresh(request, { accept: true })
-    expect((await again.cachedProviders.find(widgetV1)).release?.generation).toBe(2)
+    expect((await again.providerStore.find(widgetV1)).release?.generation).toBe(2)
     expect(await download(again)).toBe(parts.after.linux_amd64)
   })
 

@@ -58,9 +58,9 @@ async function createFilledCache({ isSealed = false } = {}) {
     scrubEnded: ({ orphans, dangling }) => void observed.push(`ended ${orphans} ${dangling}`),
   }
   const { holds } = maintenance
-  const restoration = new Restoration({ ...maintenance, blobs })
+  const restorer = new Restoration({ ...maintenance, blobs })
   const verify = new Verify({
-    ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, holds, restoration, log },
+    ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, holds, restorer, log },
     ...{ rate: () => 1e12, observer, now: Date.now },
   })
   const jobs = new Jobs({ store: new MemoryStateStore(), clientWork: new ClientWork(), now: Date.now, log })
@@ -113,7 +113,7 @@ describe('the verify job', () => {
   it('moves a damaged archive to the quarantine, and fetches it again', async () => {
     const { run, first, damaged, upstream, observed } = await createFilledCache()
     await damage(first)
-    upstream.asked.length = 0
+    upstream.requests.length = 0
     const result = await run(fullVerification)
     expect(result[`${WIDGET} linux_amd64`]).toEqual({
       outcome: 'done',
@@ -140,8 +140,8 @@ describe('the verify job', () => {
   })
 
   it('refetches a damaged SHA256SUMS file', async () => {
-    const { run, cachedProviders } = await createFilledCache()
-    const { release } = await cachedProviders.find(widgetV1)
+    const { run, providerStore } = await createFilledCache()
+    const { release } = await providerStore.find(widgetV1)
     const authentication = release?.platforms.linux_amd64?.authentication
     const sums = authentication?.rule === 'unsigned-checksums' ? authentication.sums : ''
     await damage(sums)
@@ -196,10 +196,10 @@ describe('the verify job', () => {
     const { digest } = await directory.blobs.put(Buffer.from('orphan'))
     await utimes(pathOf(digest), 1_000, 1_000)
     await directory.records.put(['hashes', digest], { format: 1, h1: [] })
-    upstream.asked.length = 0
+    upstream.requests.length = 0
     const result = await run({ prefix: '', repair: false })
     expect(result[`${WIDGET} linux_amd64`]).toMatchObject({ outcome: 'failed' })
-    expect([upstream.asked, await readdir(join(dataDir, 'quarantine'))]).toEqual([[], [first]])
+    expect([upstream.requests, await readdir(join(dataDir, 'quarantine'))]).toEqual([[], [first]])
     expect(await directory.blobs.stat(digest)).toBeDefined()
     expect(await directory.records.get(['hashes', digest])).toBeDefined()
     expect(result['files that no record names']).toMatchObject({ reason: '1 files (6 bytes) had no record' })
@@ -242,10 +242,10 @@ describe('the verify job', () => {
     await directory.records.put([...version, 'archives', 'linux_amd64'], { format: 9 })
     await directory.records.put(['modules', widget.hostname, 'acme', 'net', 'aws', '1.0.0'], 'nonsense')
     const { run, upstream, moduleParts } = await createFilledCache()
-    upstream.asked.length = 0
+    upstream.requests.length = 0
     await directory.records.put([...version, 'archives', 'linux_arm64'], { format: 9 })
     const maintenance = await createMaintenance({ records: directory.records, blobs: before.blobs, upstream })
-    expect((await maintenance.cachedProviders.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
+    expect((await maintenance.providerStore.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
     const result = await run(fullVerification)
     expect(result.records?.reason).toMatch(/linux_arm64 cannot be read/)
     expect(upstream.count('archive')).toBe(0)
@@ -255,13 +255,13 @@ describe('the verify job', () => {
   it('a sealed mirror reports a damaged archive, keeps its record, and contacts no origin', async () => {
     const { run, first, upstream, inventory } = await createFilledCache({ isSealed: true })
     await damage(first)
-    upstream.asked.length = 0
+    upstream.requests.length = 0
     const result = await run(fullVerification)
     expect(result[`${WIDGET} linux_amd64`]).toMatchObject({
       outcome: 'failed',
       reason: expect.stringContaining('sealed'),
     })
-    expect(upstream.asked).toEqual([])
+    expect(upstream.requests).toEqual([])
     expect(inventory.get(`${WIDGET} linux_amd64`)).toBeDefined()
   })
 
@@ -274,7 +274,7 @@ describe('the verify job', () => {
       {
         ...{ signal: new AbortController().signal, settled, add: () => undefined, progress: () => undefined },
         settle: (item) => void items.push(item),
-        lose: () => undefined,
+        markLost: () => undefined,
         report: () => undefined,
         recordRefs: () => undefined,
         snapshot: () => expect.unreachable(),

@@ -34,7 +34,7 @@ function start(config: Record<string, unknown>) {
 }
 
 function report(mirror: TestMirror, address: string, version: string, platform = 'linux_amd64') {
-  return mirror.ask(`/v1/client/explain/${address}?${new URLSearchParams({ version, platform })}`)
+  return mirror.request(`/v1/client/explain/${address}?${new URLSearchParams({ version, platform })}`)
 }
 
 async function listWanted(mirror: TestMirror): Promise<WantedItem[]> {
@@ -98,8 +98,8 @@ test('the wanted list survives a restart, with the most specific request for eac
   for (const name of ['widget', 'gadget']) await mirror.index(`acme/${name}`)
   await mirror.version('acme/widget', '1.0.0')
   await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64')
-  await mirror.ask(`/v1/modules/${HOST}/acme/net/aws/1.0.0/download`)
-  await mirror.ask('/releases/releases.hashicorp.com/terraform/1.9.0/terraform_1.9.0_linux_arm64.zip')
+  await mirror.request(`/v1/modules/${HOST}/acme/net/aws/1.0.0/download`)
+  await mirror.request('/releases/releases.hashicorp.com/terraform/1.9.0/terraform_1.9.0_linux_arm64.zip')
   await expect.poll(() => mirror.logText).toContain('linux_arm64')
   await mirror.restart()
   expect(parseWarmList((await listLines(mirror)).join('\n'), 'wanted')).toEqual({
@@ -120,10 +120,10 @@ test('client input cannot inject lines or arguments into the wanted list', async
     await report(mirror, WIDGET, `>= 1.0.0${text}`)
     await report(mirror, WIDGET, '>= 1.0.0', `linux_amd64${text}`)
     const query = new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref: `v1.0.0${text}` })
-    await mirror.ask(`/v1/client/explain-ref?${query}`)
+    await mirror.request(`/v1/client/explain-ref?${query}`)
   }
   for (const ref of ['a/../v1.0.0', 'a//b', 'a..b', 'a.lock'])
-    await mirror.ask(
+    await mirror.request(
       `/v1/client/explain-ref?${new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref })}`,
     )
   await report(mirror, `${HOST}/acme/gadget`, '> 3, < 2')
@@ -137,7 +137,7 @@ test('with history.callers off, the wanted list shows no callers and removes the
   expect(await listWanted(named)).toMatchObject([{ callers: ['127.0.0.1'] }])
   await named.stop()
   const config = { mode: 'sealed', admin: { listen: { port: 0 } }, history: { callers: false } }
-  await using mirror = await startMirror({ origin, folder: named.folder, config })
+  await using mirror = await startMirror({ origin, directory: named.directory, config })
   await expect
     .poll(() => readFile(join(mirror.dataDir, 'state/records/wanted.json'), 'utf8'))
     .not.toContain('127.0.0.1')
@@ -155,7 +155,7 @@ test('a mistyped address stays on the wanted list until wanted --clear', async (
 test('the command and the console can dismiss single wanted list entries', async () => {
   await using mirror = await start({ mode: 'sealed' })
   for (const directory of ['a', 'b', 'c'])
-    await mirror.ask(`/v1/client/explain/${HOST}/acme/net/aws?version=>1&directory=${directory}`)
+    await mirror.request(`/v1/client/explain/${HOST}/acme/net/aws?version=>1&directory=${directory}`)
   const [a = '', b = '', c = ''] = await listLines(mirror)
   expect(await operate(mirror, 'wanted', '--dismiss', c, '--dismiss', 'net')).toMatch(
     /^1 .*"net" is not on the wanted list/,
@@ -171,7 +171,7 @@ test('a wanted list line omits an unsafe directory, and supports a tag named lat
   await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
   const repository = `git::https://${HOST}/acme/net`
   for (const directory of ['a b', 'a\n', '../a', '/a', 'a?ref=b', 'a#b', 'a@1', '*', 'a'.repeat(500)])
-    await mirror.ask(`/v1/client/explain-ref?${new URLSearchParams({ repository, ref: 'latest', directory })}`)
+    await mirror.request(`/v1/client/explain-ref?${new URLSearchParams({ repository, ref: 'latest', directory })}`)
   expect(await listLines(mirror)).toEqual([`module ${repository} latest`])
 })
 
@@ -192,7 +192,7 @@ test('a sealed mirror suggests a cached module that differs only in letter case'
   await using online = await start({})
   await operate(online, 'warm', `${HOST}/Acme/net/aws`)
   await online.stop()
-  await using mirror = await startMirror({ origin, folder: online.folder, config: { mode: 'sealed' } })
+  await using mirror = await startMirror({ origin, directory: online.directory, config: { mode: 'sealed' } })
   const explain = async (version: string) => (await report(mirror, `${HOST}/acme/net/aws`, version)).json().error
   expect(await explain('1.0.0')).toContain(`The mirror has ${HOST}/Acme/net/aws, which differs in letter case`)
   expect(await explain('2.0.0')).not.toContain('Acme')
@@ -222,6 +222,6 @@ test('the wanted list omits repositories that the mirror or a policy does not al
   const policy = { git: { exclude: [`${HOST}/acme/denied`] } }
   await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } }, policy })
   for (const path of ['acme/denied', 'other/net', 'acme/net'])
-    await mirror.ask(`/v1/client/explain-ref?repository=git::https://${HOST}/${path}&ref=v1.0.0`)
+    await mirror.request(`/v1/client/explain-ref?repository=git::https://${HOST}/${path}&ref=v1.0.0`)
   expect(await listLines(mirror)).toEqual([`module git::https://${HOST}/acme/net v1.0.0`])
 })

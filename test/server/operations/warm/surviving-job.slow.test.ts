@@ -113,7 +113,7 @@ describe('a canceled warm job', () => {
       await using host = await openWarmHost(directory, silentLog())
       using fault = origin.fault(matcher, behavior)
       const { id } = await host.jobs.start(host.warm.kind, everything)
-      await origin.until(() => fault.struck > 0)
+      await origin.until(() => fault.hitCount > 0)
       const job = await host.jobs.cancel(id)
       expect(job.state).toBe('cancelled')
       // This is shorter than the timeout of the hanging request.
@@ -131,7 +131,7 @@ describe('a canceled warm job', () => {
       await using host = await openWarmHost(directory, silentLog())
       using fault = origin.fault({ kind: 'archive' }, { hang: true })
       const { id } = await host.jobs.start(host.warm.kind, few)
-      await origin.until(() => fault.struck > 0)
+      await origin.until(() => fault.hitCount > 0)
       await host.jobs.cancel(id)
     }
     await using host = await openWarmHost(directory, silentLog())

@@ -35,7 +35,7 @@ it('modules opened by a small warm request count against the memory budget', asy
   const open = () =>
     budget.run(request({}), signal, async () => {
       await setImmediate()
-      new SourceTree(filesInMemory(new Map())).keep(Array(600_000).fill({}))
+      new SourceTree(filesInMemory(new Map())).retain(Array(600_000).fill({}))
     })
   const large = start(budget)
   await expect(open()).rejects.toMatchObject({ code: 'OVERLOADED' })

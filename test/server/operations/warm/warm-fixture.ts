@@ -49,12 +49,12 @@ export class ManyProviders implements ProviderUpstream {
   }
 
   /** The requests for all providers. */
-  get asked(): string[] {
-    return [...this.#providers.values()].flatMap(({ asked }) => asked)
+  get requests(): string[] {
+    return [...this.#providers.values()].flatMap(({ requests }) => requests)
   }
 
-  get archivesAsked(): number {
-    return this.asked.filter((each) => each.startsWith('archive')).length
+  get archiveRequestCount(): number {
+    return this.requests.filter((each) => each.startsWith('archive')).length
   }
 
   async versions(address: ProviderAddress, request: UpstreamRequest) {
@@ -84,7 +84,7 @@ export class ManyProviders implements ProviderUpstream {
 
 /** An upstream for any number of modules. Each version is a set of files by path. */
 export class ManyModules implements ModuleUpstream {
-  readonly asked: string[] = []
+  readonly requests: string[] = []
   readonly #modules = new Map<string, Map<string, Record<string, string>>>()
 
   /** `module` is an address without the host, such as `acme/net/aws`. */
@@ -96,7 +96,7 @@ export class ManyModules implements ModuleUpstream {
 
   async versions(address: ModuleAddress) {
     const name = formatModuleAddress(address)
-    this.asked.push(`versions ${name}`)
+    this.requests.push(`versions ${name}`)
     const versions = this.#modules.get(name)
     if (versions === undefined) throw new MirrorError('MODULE_NOT_FOUND', `${name}: 404`, { address: name })
     const listed = Array.from(versions.keys(), (spelling) => ({ version: assertVersion(spelling), spelling }))
@@ -111,7 +111,7 @@ export class ManyModules implements ModuleUpstream {
   async open({ source }: ModuleLocation): Promise<ModuleTree> {
     const [, ...parts] = source.url.pathname.replace(/\.zip$/, '').split('/')
     const version = parts.pop() ?? ''
-    this.asked.push(`files ${parts.join('/')} ${version}`)
+    this.requests.push(`files ${parts.join('/')} ${version}`)
     const files = this.#modules.get(parts.join('/'))?.get(version) ?? {}
     const entries = Object.entries(files).sort(([a], [b]) => (a < b ? -1 : 1))
     return {
@@ -157,14 +157,14 @@ export function createWarm(options: WarmOptions = {}) {
   const parts = createParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
   const { records, blobs, providers, log, lines, clock, shutdown } = parts
   const { now } = clock
-  const cachedModules = new CachedModules(parts)
+  const moduleStore = new CachedModules(parts)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
   const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
   const lists = new ModuleLists({
     ...single,
     fleet: SINGLE_MIRROR.moduleVersions,
-    cachedModules,
+    moduleStore,
     upstreamFor,
     cache,
     freshness: () => freshness,
@@ -172,8 +172,8 @@ export function createWarm(options: WarmOptions = {}) {
     now,
     log,
   })
-  const observer = { judged: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
-  const common = { cachedModules, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
+  const observer = { verificationEnded: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
+  const common = { moduleStore, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
   const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
   const fetches = new ModuleFetches({ ...single, ...common, recorder })
   const archives = new ModuleArchives({ ...single, ...common, fetches, freshness: () => freshness })

@@ -91,7 +91,7 @@ describe('warming providers', () => {
     const { outcomes, job } = await warmed(parts, { providers })
     expect(short(outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'held' })
     expect(job.progress).toMatchObject({ bytes: 0, totalBytes: null })
-    expect(parts.providersUpstream.archivesAsked).toBe(1)
+    expect(parts.providersUpstream.archiveRequestCount).toBe(1)
   })
 
   it('fails a package that is evicted before the job ends, and names the size limit', async () => {
@@ -180,7 +180,7 @@ describe('warming providers', () => {
     expect(outcomes).toEqual(names)
     expect(items[0]).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
     expect((await planned(parts, wanted)).outcomes).toEqual(names)
-    expect([...parts.providersUpstream.asked, ...parts.modulesUpstream.asked]).toEqual([])
+    expect([...parts.providersUpstream.requests, ...parts.modulesUpstream.requests]).toEqual([])
   })
 
   it('warming a sealed mirror finds cached items, and rejects the rest with NOT_CACHED', async () => {
@@ -471,7 +471,7 @@ it('a dry run ends at its time limit, and says what it has not looked up', async
   const { plan } = await planned(parts, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
   const item = `${HOST}/acme/widget 1.0.0`
   expect(plan.items).toEqual([{ item, outcome: 'failed', reason: expect.stringContaining('time limit') }])
-  expect(parts.providersUpstream.asked).toEqual([])
+  expect(parts.providersUpstream.requests).toEqual([])
 })
 
 describe('warming a lock file', () => {
@@ -600,7 +600,7 @@ describe('a dry run', () => {
       modules: [{ source: 'acme/net/aws', version: '1.0.0' }],
       followModules: false,
     })
-    const requestsBefore = parts.providersUpstream.archivesAsked
+    const requestsBefore = parts.providersUpstream.archiveRequestCount
     const { plan } = await planned(parts, {
       providers: [
         { source: 'acme/widget', version: '1.0.0' },
@@ -628,8 +628,8 @@ describe('a dry run', () => {
       unknownSizes: 2,
       coverage: expect.objectContaining({ notCovered: [] }),
     })
-    expect(parts.providersUpstream.archivesAsked).toBe(requestsBefore)
-    expect(parts.modulesUpstream.asked.filter((each) => each.startsWith('files'))).toHaveLength(1)
+    expect(parts.providersUpstream.archiveRequestCount).toBe(requestsBefore)
+    expect(parts.modulesUpstream.requests.filter((each) => each.startsWith('files'))).toHaveLength(1)
   })
 
   it('a dry run reports a lock file mismatch if the digest alone proves it', async () => {
@@ -642,7 +642,7 @@ describe('a dry run', () => {
     ])
     const open = await planned(parts, { lockFiles: [lock(`h1:${'A'.repeat(43)}=`)] })
     expect(open.plan.items).toMatchObject([{ outcome: 'fetch' }])
-    expect(parts.providersUpstream.archivesAsked).toBe(0)
+    expect(parts.providersUpstream.archiveRequestCount).toBe(0)
   })
 })
 
@@ -663,7 +663,7 @@ it('a resumed job does not refetch finished items, but still follows their depen
     providers: [{ source: 'acme/broken', version: 'latest' }],
   })
   const { id } = await first.jobs.start(first.warm.kind, wanted)
-  await expect.poll(() => first.providersUpstream.archivesAsked).toBe(2)
+  await expect.poll(() => first.providersUpstream.archiveRequestCount).toBe(2)
   await expect.poll(() => first.jobs.get(id).outcomes.failed).toBe(1)
   await first.jobs.close()
   expect(first.jobs.get(id)).toMatchObject({ state: 'running', outcomes: { done: 1, failed: 1 } })
@@ -673,6 +673,6 @@ it('a resumed job does not refetch finished items, but still follows their depen
   await publish(second)
   await second.jobs.resumeAll()
   expect(await ended(second.jobs, id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 1 } })
-  expect(second.providersUpstream.archivesAsked).toBe(1)
-  expect(second.modulesUpstream.asked.filter((each) => each.startsWith('files'))).toEqual([])
+  expect(second.providersUpstream.archiveRequestCount).toBe(1)
+  expect(second.modulesUpstream.requests.filter((each) => each.startsWith('files'))).toEqual([])
 })

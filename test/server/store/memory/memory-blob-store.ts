@@ -71,7 +71,7 @@ export class MemoryBlobStore implements BlobStore {
     return { path, [Symbol.asyncDispose]: remove }
   }
 
-  async setAside(digest: string): Promise<void> {
+  async quarantine(digest: string): Promise<void> {
     const stored = this.#blobs.get(digest)
     if (stored !== undefined) this.#quarantined.set(digest, stored)
     this.#blobs.delete(digest)

@@ -18,7 +18,7 @@ export function createMemoryBucket(): Bucket {
       time = Math.max(time + 1, Date.now())
       return time
     },
-    silentForMs: () => 0,
+    unresponsiveForMs: () => 0,
     async read(name) {
       const found = objects.get(name)
       return found && { text: found.body.toString(), etag: found.etag }

@@ -54,7 +54,7 @@ describe('the TCP dialer for git', () => {
   ])('opens a tunnel through an %s proxy, with its credentials, and loses no byte', async (scheme, tls) => {
     await using proxy = await startTestProxy({ tls })
     await expectEcho(await dial(`${scheme}://user:p%40ss@localhost:${proxy.port}`))
-    expect(proxy.asked).toEqual(['CONNECT git.example.test:2222'])
+    expect(proxy.requests).toEqual(['CONNECT git.example.test:2222'])
     expect(proxy.authorizations).toEqual([`Basic ${btoa('user:p@ss')}`])
   })
 
@@ -62,7 +62,7 @@ describe('the TCP dialer for git', () => {
     await using proxy = await startSocksProxy((server.address() as AddressInfo).port)
     await expectEcho(await dial(`socks5://user:p%40ss@localhost:${proxy.port}`))
     await expectEcho(await dial(`socks5h://localhost:${proxy.port}`))
-    expect(proxy.asked).toEqual(['user:p@ss@git.example.test:2222', 'git.example.test:2222'])
+    expect(proxy.requests).toEqual(['user:p@ss@git.example.test:2222', 'git.example.test:2222'])
   })
 
   it('trusts an https proxy only if its certificate has its name and comes from a known CA', async () => {
@@ -74,7 +74,7 @@ describe('the TCP dialer for git', () => {
     await expect(dial(`https://127.0.0.1:${proxy.port}`)).rejects.toMatchObject({
       code: 'ERR_TLS_CERT_ALTNAME_INVALID',
     })
-    expect(proxy.asked).toEqual([])
+    expect(proxy.requests).toEqual([])
   })
 
   it.each([407, 503])('reports status %i of the proxy', async (status) => {

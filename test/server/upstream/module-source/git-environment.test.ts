@@ -8,7 +8,7 @@ import { createTestAuthority } from '../../../fixtures/tls-fixture.ts'
 
 test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', async () => {
   const [system, configured] = [await createTestAuthority(), await createTestAuthority()]
-  await using directory = await SourceFolder.make({
+  await using directory = await SourceFolder.create({
     'system.pem': system.caPem,
     'work/configured.pem': configured.caPem,
   })

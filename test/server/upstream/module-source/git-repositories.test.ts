@@ -21,9 +21,9 @@ let first: string
 let second: string
 
 beforeAll(async () => {
-  work = await SourceFolder.make()
+  work = await SourceFolder.create()
   await mkdir(join(work.path, 'tmp'))
-  repository = await GitRepository.make()
+  repository = await GitRepository.create()
   first = await repository.commit(
     {
       'main.tf': '# one\n',
@@ -47,7 +47,7 @@ afterAll(async () => {
 
 function createFetcher(more: Partial<ConstructorParameters<typeof GitRepositories>[0]> = {}): GitRepositories {
   return new GitRepositories({
-    urlRules: () => undefined,
+    assertUrlAllowed: () => undefined,
     dial: () => Promise.reject(new Error('no network here')),
     credentials: new Map(),
     ca: [],
@@ -58,7 +58,7 @@ function createFetcher(more: Partial<ConstructorParameters<typeof GitRepositorie
     retries: 0,
     observer: {
       sending: () => undefined,
-      answered: () => undefined,
+      responded: () => undefined,
       received: () => undefined,
       retried: () => undefined,
     },
@@ -146,12 +146,12 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('includes submodules, nested ones and those with relative URLs', async () => {
-    await using inner = await GitRepository.make()
+    await using inner = await GitRepository.create()
     await inner.commit({ 'inner.tf': '# inner\n' })
-    await using middle = await GitRepository.make()
+    await using middle = await GitRepository.create()
     middle.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${inner.path}`, 'deep')
     await middle.commit({ 'middle.tf': '# middle\n' })
-    await using outer = await GitRepository.make()
+    await using outer = await GitRepository.create()
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${middle.path}`, 'sub/m')
     const relative = `../${middle.path.split('/').at(-1)}`
     outer.git('config', '--file', '.gitmodules', 'submodule.sub/m.url', relative)
@@ -167,11 +167,11 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('accepts malformed dates and authors in old commits, but rejects a tree that contains .GIT', async () => {
-    await using odd = await GitRepository.make()
+    await using odd = await GitRepository.create()
     const tree = (await odd.commit({ 'main.tf': '# odd\n' })) && odd.git('rev-parse', 'HEAD^{tree}')
     const write = (type: string, body: string) => {
       const file = { object: body }
-      return odd.folder.write(file).then(() => odd.git('hash-object', '-t', type, '--literally', '-w', 'object'))
+      return odd.directory.write(file).then(() => odd.git('hash-object', '-t', type, '--literally', '-w', 'object'))
     }
     const faulty = await write('commit', `tree ${tree}\nauthor a<a@b> 01 +9999999\ncommitter a <a> 1 +0000\n\nodd\n`)
     odd.git('tag', 'odd', faulty)
@@ -179,8 +179,8 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
     expect([...found.files.keys()]).toEqual(['main.tf'])
 
     const blob = odd.git('rev-parse', 'HEAD:main.tf')
-    await odd.folder.write({ entries: `100644 blob ${blob}\t.GIT\n` })
-    const evil = odd.folder.run('sh', '-c', 'git mktree < entries').toString().trim()
+    await odd.directory.write({ entries: `100644 blob ${blob}\t.GIT\n` })
+    const evil = odd.directory.run('sh', '-c', 'git mktree < entries').toString().trim()
     odd.git('tag', 'evil', odd.git('commit-tree', '-m', 'evil', evil))
     await expect(open(odd.source('?ref=evil'))).rejects.toMatchObject({
       code: 'UPSTREAM_INVALID',
@@ -189,8 +189,8 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
   })
 
   it('rejects a submodule without a URL, as Terraform does', async () => {
-    await using stray = await GitRepository.make()
-    await stray.folder.write({ 'main.tf': '# stray\n' })
+    await using stray = await GitRepository.create()
+    await stray.directory.write({ 'main.tf': '# stray\n' })
     stray.git('update-index', '--add', '--cacheinfo', `160000,${first},nested`)
     stray.git('commit', '--quiet', '-m', 'stray')
     await expect(open(stray.source())).rejects.toMatchObject({
@@ -215,7 +215,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
         code: 'MODULE_SOURCE_REFUSED',
         message: expect.stringContaining('`git` is not installed'),
       })
-      const onlyGit = await SourceFolder.make({ git: { link: git } })
+      const onlyGit = await SourceFolder.create({ git: { link: git } })
       await using _onlyGit = onlyGit
       vi.stubEnv('PATH', onlyGit.path)
       const known = { sshKeyFile: import.meta.filename, knownHostsFile: import.meta.filename }

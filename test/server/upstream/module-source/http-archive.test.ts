@@ -15,7 +15,7 @@ const FILES: Files = { 'top/main.tf': '# main\n', 'top/sub/a.tf': '# a\n', 'top/
 
 let work: SourceFolder
 beforeEach(async () => {
-  work = await SourceFolder.make()
+  work = await SourceFolder.create()
   await mkdir(join(work.path, 'tmp'))
 })
 afterEach(() => work[Symbol.asyncDispose]())
@@ -30,7 +30,7 @@ function stubClient(chunks: readonly ArchivePiece[], requests: unknown[] = []): 
       requests.push({ url: String(request.url), trusted: request.trusted, maxBytes: request.maxBytes })
       return Object.assign(stream(), { size: undefined })
     },
-    fetchDocument: () => Promise.reject(new Error('not asked here')),
+    fetchMetadata: () => Promise.reject(new Error('not asked here')),
     close: async () => undefined,
   }
 }
@@ -56,7 +56,7 @@ async function contents(tree: ModuleTree): Promise<Record<string, string>> {
 const bytes = (chunk: Uint8Array): ArchivePiece => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
 
 async function createArchive(files: Files): Promise<Buffer> {
-  await using directory = await SourceFolder.make(files)
+  await using directory = await SourceFolder.create(files)
   return directory.run('tar', '-cz', 'top')
 }
 

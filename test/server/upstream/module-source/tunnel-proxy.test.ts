@@ -27,7 +27,7 @@ const dial: Dial = async () => {
 
 function start(options: Partial<TunnelProxyOptions> = {}): Promise<TunnelProxy> {
   return TunnelProxy.start({
-    urlRules: () => undefined,
+    assertUrlAllowed: () => undefined,
     dial,
     maxBytes: 1_000,
     idleTimeoutMs: 60_000,
@@ -100,7 +100,7 @@ describe('GitEgressProxy', () => {
   it('records why it blocked a connection, and closes tunnels that are idle or over the size limit', async () => {
     const fields = { host: 'git.example.test', upstreamUrl: 'https://git.example.test/', reason: 'no' }
     await using strict = await start({
-      urlRules: () => {
+      assertUrlAllowed: () => {
         throw new MirrorError('UPSTREAM_REFUSED', 'no', fields)
       },
     })

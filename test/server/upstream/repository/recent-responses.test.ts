@@ -7,7 +7,7 @@ const MIB = 'x'.repeat(1024 * 1024)
 
 /** Each run of git responds with its number, and then with `rest`. */
 function setUp(rest: (string | Error)[] = [], waitMs = 3_600_000) {
-  const answers = new RecentResponses(waitMs)
+  const cache = new RecentResponses(waitMs)
   const git = { starts: 0, pieces: 0, ends: 0 }
   async function* run(start: number): AsyncGenerator<Uint8Array> {
     try {
@@ -22,9 +22,9 @@ function setUp(rest: (string | Error)[] = [], waitMs = 3_600_000) {
   }
   async function* open(copy = 'net', more: Partial<UploadPackRequest> = {}): AsyncGenerator<Uint8Array> {
     const request = { body: undefined, protocol: undefined, signal: new AbortController().signal, ...more }
-    yield* (await answers.answer(copy, request, async () => run(++git.starts))) ?? []
+    yield* (await cache.serve(copy, request, async () => run(++git.starts))) ?? []
   }
-  return { answers, git, open }
+  return { cache, git, open }
 }
 
 describe('the cache of git upload-pack responses', () => {
@@ -42,19 +42,19 @@ describe('the cache of git upload-pack responses', () => {
   })
 
   test('does not cache a response if the repository changed while it was being sent', async () => {
-    const { answers, open } = setUp(['a'])
+    const { cache, open } = setUp(['a'])
     const first = open()
     await first.next()
-    answers.forget('net')
+    cache.invalidate('net')
     expect([await text(open()), await text(first), await text(open())]).toEqual(['2a', 'a', '2a'])
   })
 
   test('lets a client finish reading a cached response after it is invalidated', async () => {
-    const { answers, open } = setUp(['a', 'b'])
+    const { cache, open } = setUp(['a', 'b'])
     await text(open())
     const second = open()
     await second.next()
-    answers.forget('net')
+    cache.invalidate('net')
     expect(await text(second)).toBe('ab')
   })
 

@@ -10,8 +10,8 @@ import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fa
 
 export interface ExplainModuleParts {
   readonly sources: Sources
-  readonly cachedModules: CachedModules
-  readonly moduleArchives: Pick<ModuleArchives, 'remembered'>
+  readonly moduleStore: CachedModules
+  readonly moduleArchives: Pick<ModuleArchives, 'getFetchStatus'>
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly now: () => number
 }
@@ -21,7 +21,7 @@ export async function explainModuleVersion(
   id: ModuleId,
   parts: ExplainModuleParts,
 ): Promise<Omit<ExplainedVersion, 'list'>> {
-  const record = await parts.cachedModules.read(id)
+  const record = await parts.moduleStore.read(id)
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
   const facts =
@@ -48,7 +48,7 @@ async function explainModuleRecord(
 }
 
 function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): Fact[] {
-  const { checkedAt, failure, movedTag } = moduleArchives.remembered(id)
+  const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
   const facts: Fact[] = []
   if (movedTag !== undefined) {
     const text =

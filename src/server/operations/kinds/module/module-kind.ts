@@ -32,33 +32,33 @@ export function createModuleKind(parts: ModuleKindParts): Kind<'module'> {
 }
 
 function createAddressOperations(address: ModuleAddress, parts: ModuleKindParts): AddressOperations {
-  const { cachedModules, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
+  const { moduleStore, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
   return {
-    rememberedList: () => lists.remembered(address),
+    peekList: () => lists.peek(address),
     fetchList: (call) => lists.fetch(address, call),
     getListed: (version, call) => lists.getVersion({ address, version }, call),
-    cachedVersions: () => cachedModules.cachedVersions(address),
-    isCached: async (version) => (await cachedModules.find({ address, version })) !== undefined,
+    cachedVersions: () => moduleStore.cachedVersions(address),
+    isCached: async (version) => (await moduleStore.find({ address, version })) !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     explainVersion: (version) => explainModuleVersion({ address, version }, parts),
     async refresh(version, { accept }) {
-      const { before, record } = await archives.review({ address, version }, { hops: [], replace: accept })
+      const { before, record } = await archives.refetch({ address, version }, { hops: [], replace: accept })
       const { source: filename, digest: held } = before.state
       if (record.state.digest === held) return { outcome: 'unchanged', added: [], changes: [] }
       return { outcome: 'replaced', added: [], changes: [{ filename, held, offered: record.state.digest }] }
     },
-    recordedVersions: () => cachedModules.recordedVersions(address),
+    recordedVersions: () => moduleStore.recordedVersions(address),
     async findRecorded(version) {
       const found = []
-      for (const variant of await cachedModules.spellings(address)) {
+      for (const variant of await moduleStore.listCaseVariants(address)) {
         const id = { kind: 'module', address: variant, version } as const
-        const digests = statesOf(await cachedModules.recall(id)).map(({ digest }) => digest)
+        const digests = statesOf(await moduleStore.findIncludingRemoved(id)).map(({ digest }) => digest)
         if (digests.length > 0) found.push({ id, digests })
       }
       return found
     },
-    async restore({ version }, leaving) {
-      await archives.get({ address, version }, { ...ownCall(RESTORE_MS), leaving })
+    async restore({ version }, cancelSignal) {
+      await archives.get({ address, version }, { ...ownCall(RESTORE_MS), cancelSignal })
     },
     prefetch: ({ version }, { shutdown }) => archives.get({ address, version }, originCall(shutdown, PREFETCH_MS)),
     export: ({ version }) => exportModule({ address, version }, parts),

@@ -9,14 +9,14 @@ import type { UsageOf } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. */
 export async function describeModules(
-  parts: { cachedModules: CachedModules; calls: Pick<ModuleCallsReader, 'read'> },
+  parts: { moduleStore: CachedModules; calls: Pick<ModuleCallsReader, 'read'> },
   items: readonly CachedItem[],
   usageOf: UsageOf,
 ): Promise<CachedModule[]> {
   const rows = inBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
-    const record = await parts.cachedModules.read(id)
+    const record = await parts.moduleStore.read(id)
     if (record === undefined) return undefined
     const calls = await parts.calls.read(record)
     return {

@@ -27,7 +27,7 @@ export type OpenPackedModule = (
 ) => Promise<ModuleTree>
 
 export interface ModuleTransferParts {
-  readonly cachedModules: CachedModules
+  readonly moduleStore: CachedModules
   readonly moduleRecorder: ModuleRecorder
   readonly blobs: Pick<BlobStore, 'open'>
   readonly openPackedModule: OpenPackedModule
@@ -36,9 +36,9 @@ export interface ModuleTransferParts {
 /** As `AddressOperations.export`. Earlier states of a branch are left out. */
 export async function exportModule(
   id: ModuleId,
-  { cachedModules }: ModuleTransferParts,
+  { moduleStore }: ModuleTransferParts,
 ): Promise<OutgoingItem | undefined> {
-  const record = await cachedModules.read(id)
+  const record = await moduleStore.read(id)
   return record && { key: recordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
 }
 
@@ -59,15 +59,15 @@ export function startModuleImport(run: { view: View; signal: AbortSignal }, part
 async function importModule(
   record: ModuleRecord,
   { view, signal, bytes }: { view: View; signal: AbortSignal; bytes: BlobEntry['bytes'] },
-  { cachedModules, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
+  { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
 ): Promise<JobOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
   const id: ModuleId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
-  const cached = await cachedModules.find(id)
+  const cached = await moduleStore.find(id)
   const isStored = cached !== undefined && (await isIntact(blobs, cached.state.digest))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
-  const before = cached ?? (await cachedModules.recall(id))
+  const before = cached ?? (await moduleStore.findIncludingRemoved(id))
   const verify = (offered: Offered): void => {
     const { tarDigest: expected, source: filename } = exported
     if (offered.tarDigest !== expected) throw damagedArchive({ filename, expected, actual: offered.tarDigest })
@@ -75,10 +75,10 @@ async function importModule(
   }
   const { source, subfolder, revision } = exported
   const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
-  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge: verify, signal })
+  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
   const change = { spelling, tieOrder, before, earlier: statesOf(before) }
-  const recorded = await moduleRecorder.keep(id, { ...packed, state }, change)
+  const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertUnchanged(id, recorded.state, state)
   return 'done'

@@ -17,9 +17,9 @@ import { aboutPart, ago, describeRepair, factOf, notCachedFact } from '../../mai
 
 export interface ExplainReleaseParts {
   readonly sources: Sources
-  readonly cachedProviders: CachedProviders
-  readonly releases: Pick<Releases, 'remembered'>
-  readonly archives: Pick<Archives, 'failureOf'>
+  readonly providerStore: CachedProviders
+  readonly releases: Pick<Releases, 'getLastCheck'>
+  readonly archives: Pick<Archives, 'getLastFailure'>
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly checked: Pick<CheckedBlobStore, 'checkedAt'>
   readonly now: () => number
@@ -30,7 +30,7 @@ export async function explainRelease(
   id: ReleaseId,
   parts: ExplainReleaseParts,
 ): Promise<Omit<ExplainedVersion, 'list'>> {
-  const cached = await parts.cachedProviders.read(id)
+  const cached = await parts.providerStore.read(id)
   const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
     facts.push({
@@ -67,7 +67,7 @@ function explainFreeze({ frozen }: CachedVersion): Fact[] {
 }
 
 function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Fact[] {
-  const { check, failure } = releases.remembered(id)
+  const { check, failure } = releases.getLastCheck(id)
   const facts: Fact[] = failure === undefined ? [] : [factOf({ about: 'origin' }, failure.error, failure.at)]
   if (check === undefined) return facts
   if (check.failure !== undefined) {
@@ -103,7 +103,7 @@ async function explainArchive(
   const isSealed = sources.isSealed(id.address.hostname)
   const topic = aboutPart('archive', name)
   const platform = parsePlatformName(name)
-  const failure = platform && archives.failureOf({ ...id, platform })
+  const failure = platform && archives.getLastFailure({ ...id, platform })
   const failed = failure === undefined ? [] : [factOf(topic, failure.error, failure.at)]
   const archive = cached.archives.get(name)
   if (archive === undefined) return failed.length > 0 ? failed : [notCachedFact(topic, isSealed)]

@@ -9,7 +9,7 @@ import { invalidExport } from '../../../store/directory-entry.ts'
 /** A release in an export, with every blob that `listVerificationFileDigests` names. */
 export interface ExportedRelease {
   readonly release: Release
-  readonly evidence: ReadonlyMap<Sha256, Uint8Array>
+  readonly verificationFiles: ReadonlyMap<Sha256, Uint8Array>
 }
 
 /**
@@ -52,7 +52,7 @@ export function evidenceFor({ platforms }: Release): Set<Sha256> {
  * platforms that `cached` has already.
  * @throws MirrorError `REQUEST_INVALID`, `UPSTREAM_INVALID`
  */
-export function claimOf({ release, evidence }: ExportedRelease, cached: Release | undefined): ReleaseClaim {
+export function claimOf({ release, verificationFiles }: ExportedRelease, cached: Release | undefined): ReleaseClaim {
   const checksums = new Map<string, ChecksumsClaim>()
   const platforms: PublishedPlatform[] = []
   for (const [name, platform] of Object.entries(release.platforms)) {
@@ -60,7 +60,7 @@ export function claimOf({ release, evidence }: ExportedRelease, cached: Release 
     const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
     // Unsigned hashes count only if they come from the origin itself.
     const { packages: _, ...facts } = platform.document
-    const document = { ...facts, signing_keys: readKeys(platform, evidence) }
+    const document = { ...facts, signing_keys: readKeys(platform, verificationFiles) }
     const { sumsUrl, signatureUrl, ...published } = parseDownloadDocument(document, source)
     if (sumsUrl === undefined) {
       platforms.push({ ...published, checksums: undefined })
@@ -69,9 +69,9 @@ export function claimOf({ release, evidence }: ExportedRelease, cached: Release 
     const { sums, signature } = checksumsOf(platform)
     const pair = `${sums} ${signature}`
     if (!checksums.has(pair)) {
-      const signed = signature && { signatureUrl, signature: getVerificationFile(evidence, signature) }
+      const signed = signature && { signatureUrl, signature: getVerificationFile(verificationFiles, signature) }
       const unsigned = { signatureUrl: undefined, signature: undefined }
-      checksums.set(pair, { sumsUrl, sums: getVerificationFile(evidence, sums), ...(signed ?? unsigned) })
+      checksums.set(pair, { sumsUrl, sums: getVerificationFile(verificationFiles, sums), ...(signed ?? unsigned) })
     }
     platforms.push({ ...published, derived: platform.derived, checksums: [...checksums.keys()].indexOf(pair) })
   }
@@ -85,7 +85,7 @@ function isKnown(exported: ReleasePackage, cached: ReleasePackage | undefined): 
 }
 
 /** Missing keys are an error, because a release without keys has to meet fewer conditions. */
-function readKeys({ signingKeys }: ReleasePackage, files: ExportedRelease['evidence']) {
+function readKeys({ signingKeys }: ReleasePackage, files: ExportedRelease['verificationFiles']) {
   if (signingKeys === undefined) return undefined
   try {
     return JSON.parse(Buffer.from(getVerificationFile(files, signingKeys)).toString('utf8'))
@@ -94,7 +94,7 @@ function readKeys({ signingKeys }: ReleasePackage, files: ExportedRelease['evide
   }
 }
 
-function getVerificationFile(files: ExportedRelease['evidence'], digest: Sha256 | undefined): Uint8Array {
+function getVerificationFile(files: ExportedRelease['verificationFiles'], digest: Sha256 | undefined): Uint8Array {
   const bytes = digest && files.get(digest)
   if (bytes === undefined)
     throw invalidExport(`the verification file ${digest ?? '(without digest)'} of a release is missing`)

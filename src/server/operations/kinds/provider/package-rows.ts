@@ -18,7 +18,7 @@ import type { UsageOf } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. Reads the record of each release once. */
 export async function describePackages(
-  { cachedProviders, hashes }: { cachedProviders: CachedProviders; hashes: Pick<PackageHashes, 'find'> },
+  { providerStore, hashes }: { providerStore: CachedProviders; hashes: Pick<PackageHashes, 'find'> },
   items: readonly CachedItem[],
   usageOf: UsageOf,
 ): Promise<CachedPackage[]> {
@@ -26,9 +26,9 @@ export async function describePackages(
   const rows = inBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
     const id = asPackage(parseItemName(name))
     if (id === undefined) return undefined
-    const reading = releases.get(formatReleaseName(id)) ?? cachedProviders.records.readRelease(id)
+    const reading = releases.get(formatReleaseName(id)) ?? providerStore.records.readRelease(id)
     releases.set(formatReleaseName(id), reading)
-    const [record, release] = await Promise.all([cachedProviders.records.readArchive(id), reading])
+    const [record, release] = await Promise.all([providerStore.records.readArchive(id), reading])
     if (record === undefined) return undefined
     const row = packageRow(id, record, release)
     return { ...row, hashes: [...row.hashes, ...((await hashes.find(record.digest)) ?? [])], ...usageOf(name) }

@@ -33,7 +33,7 @@ const MAX_VERIFICATION_BYTES = 32_000_000
 const NOT_SERVED = 'it is cached, but not served until you add "programs: {}" to the configuration of this mirror'
 
 export interface PackageTransferParts {
-  readonly cachedProviders: CachedProviders
+  readonly providerStore: CachedProviders
   readonly releases: Releases
   readonly archives: Archives
   readonly blobs: BlobStore
@@ -42,15 +42,18 @@ export interface PackageTransferParts {
 }
 
 type Problems = KnownRelease['problems']
-type CollectedRelease = ExportedRelease & { readonly evidence: Map<Sha256, Uint8Array>; problems?: Promise<Problems> }
+type CollectedRelease = ExportedRelease & {
+  readonly verificationFiles: Map<Sha256, Uint8Array>
+  problems?: Promise<Problems>
+}
 
 /** Implements `AddressOperations.export`. The release and its verification files precede a version's first package. */
 export async function exportPackage(
   id: PackageId,
   { isFirst }: { isFirst: boolean },
-  { cachedProviders, blobs }: PackageTransferParts,
+  { providerStore, blobs }: PackageTransferParts,
 ): Promise<OutgoingItem | undefined> {
-  const { release, archives } = await cachedProviders.read(id)
+  const { release, archives } = await providerStore.read(id)
   const record = archives.get(formatPlatform(id.platform))
   if (record === undefined || release === undefined) return undefined
   const before: DirectoryEntry[] = isFirst
@@ -70,7 +73,7 @@ export function startPackageImport(view: View, parts: PackageTransferParts): Rec
   return (entry) => {
     if (entry.key[0] !== 'providers') return undefined
     if (entry.key.at(-1) === 'release') {
-      const exported: CollectedRelease = { release: parseRecord(entry, Release), evidence: new Map() }
+      const exported: CollectedRelease = { release: parseRecord(entry, Release), verificationFiles: new Map() }
       last = exported
       return { collect: (blob) => collectVerificationFile(exported, blob) }
     }
@@ -98,25 +101,25 @@ async function collectVerificationFile(
 ): Promise<boolean> {
   const named = [...evidenceFor(exported.release)].find((each) => each === digest)
   if (named === undefined) return false
-  const collected = [...exported.evidence.values()].reduce((sum, { length }) => sum + length, 0)
+  const collected = [...exported.verificationFiles.values()].reduce((sum, { length }) => sum + length, 0)
   if (collected + size > MAX_VERIFICATION_BYTES)
     throw invalidExport(
       `the verification file ${digest} is too large: the limit is ${MAX_VERIFICATION_BYTES} bytes per release`,
     )
   const whole = Buffer.concat(await Array.fromAsync(bytes))
   if (sha256(whole) !== digest) throw invalidExport(`the verification file ${digest} is damaged`)
-  exported.evidence.set(named, whole)
+  exported.verificationFiles.set(named, whole)
   return true
 }
 
 /** Returns the problems of single platforms. @throws MirrorError if the whole release is rejected */
 async function importRelease(view: View, exported: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
-  const { cachedProviders, releases } = parts
+  const { providerStore, releases } = parts
   const { address: name, version, spelling } = exported.release
   const address = parseProviderAddressText(name)
   // `warm --local` adds the programs in version files by itself, so they must not fail an import.
   if (findProgram(name) === undefined) assertOriginAllowed(view, address.hostname)
-  const { release: cached, frozen } = await cachedProviders.find({ address, version })
+  const { release: cached, frozen } = await providerStore.find({ address, version })
   if (cached !== undefined) await restoreVerificationFiles(cached, exported, parts)
   // A release that is not frozen may be replaced as a whole.
   const unverified = claimOf(exported, frozen && cached)
@@ -128,10 +131,10 @@ async function importRelease(view: View, exported: ExportedRelease, parts: Packa
 /** Repairs lost or damaged verification files of a cached release. A sealed mirror has no other source for them. */
 async function restoreVerificationFiles(
   cached: Release,
-  { evidence }: ExportedRelease,
+  { verificationFiles }: ExportedRelease,
   { blobs }: PackageTransferParts,
 ): Promise<void> {
-  for (const [digest, bytes] of evidence) {
+  for (const [digest, bytes] of verificationFiles) {
     if (evidenceFor(cached).has(digest) && !(await isIntact(blobs, digest))) await blobs.put(bytes)
   }
 }

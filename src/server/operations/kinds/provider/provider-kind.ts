@@ -36,51 +36,51 @@ export function createProviderKind(parts: ProviderKindParts): Kind<'provider'> {
 }
 
 function createAddressOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
-  const { cachedProviders, providerLists, releases, archives, upstreamFor } = parts
+  const { providerStore, providerLists, releases, archives, upstreamFor } = parts
   const packageOf = ({ version, platform }: Part): PackageId => {
     if (platform === undefined) throw new Error('a package needs a platform')
     return { address, version, platform }
   }
   return {
-    rememberedList: () => providerLists.remembered(address),
+    peekList: () => providerLists.peek(address),
     fetchList: (call) => providerLists.fetch(address, call),
     getListed: (version, call) => providerLists.getVersion({ address, version }, call),
-    cachedVersions: () => cachedProviders.installableVersions(address),
-    isCached: async (version) => (await cachedProviders.find({ address, version })).frozen !== undefined,
+    cachedVersions: () => providerStore.installableVersions(address),
+    isCached: async (version) => (await providerStore.find({ address, version })).frozen !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     getRelease: async (version, call) => (await releases.get({ address, version }, call)).value.release,
     async findReleases(versions) {
       const found = new Map<Version, Release | undefined>()
       // Of the hundreds of versions in a list, few have a record.
-      const recorded = new Set(versions.length > 1 ? await cachedProviders.records.versions(address) : versions)
+      const recorded = new Set(versions.length > 1 ? await providerStore.records.versions(address) : versions)
       // With too many versions, `find` would read all their records each time, and displace those that clients need.
       const read = async (id: ReleaseId) =>
         recorded.size > MAX_VERSIONS_IN_MEMORY
-          ? await cachedProviders.records.readRelease(id)
-          : (await cachedProviders.find(id)).release
+          ? await providerStore.records.readRelease(id)
+          : (await providerStore.find(id)).release
       for (const version of versions) {
         if (recorded.has(version)) found.set(version, await read({ address, version }))
       }
       return found
     },
-    explainAddress: async () => explainTrust(await cachedProviders.findTrust(address)),
+    explainAddress: async () => explainTrust(await providerStore.findTrust(address)),
     explainVersion: (version) => explainRelease({ address, version }, parts),
-    forgetRefusals: (version) => archives.forgetRefusals({ address, ...(version && { version }) }),
+    clearRejections: (version) => archives.clearRejections({ address, ...(version && { version }) }),
     refresh: (version, options) => refreshRelease({ address, version }, options, parts),
-    recordedVersions: () => cachedProviders.records.versions(address),
+    recordedVersions: () => providerStore.records.versions(address),
     async forgetAddress() {
-      const isTrusted = (await cachedProviders.findTrust(address)) !== undefined
-      if (isTrusted) await cachedProviders.deleteTrust(address)
+      const isTrusted = (await providerStore.findTrust(address)) !== undefined
+      if (isTrusted) await providerStore.deleteTrust(address)
       return isTrusted
     },
     async findRecorded(version) {
       const id = { kind: 'provider', address, version } as const
-      const { release, frozen, archives } = await cachedProviders.read(id)
+      const { release, frozen, archives } = await providerStore.read(id)
       const files = [...Object.values(release?.platforms ?? {}), ...archives.values()]
       return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
     },
-    async restore({ version, platform }, leaving) {
-      const call = { ...ownCall(), leaving }
+    async restore({ version, platform }, cancelSignal) {
+      const call = { ...ownCall(), cancelSignal }
       if (platform !== undefined)
         return await (await archives.open({ address, version, platform }, call)).value[Symbol.asyncDispose]()
       const { reason } = await releases.refresh({ address, version }, call)

@@ -9,10 +9,10 @@ import type { Releases } from '../../../mirror/providers/releases.ts'
 export async function refreshRelease(
   id: ReleaseId,
   { accept }: { accept: boolean },
-  { cachedProviders, releases }: { cachedProviders: CachedProviders; releases: Releases },
+  { providerStore, releases }: { providerStore: CachedProviders; releases: Releases },
 ): Promise<Omit<RefreshResult, 'address' | 'version'>> {
-  const { release: before } = await cachedProviders.find(id)
-  const { known, changed, unsaved } = await requireAcceptOnChange(releases.review(id, { hops: [], replace: accept }))
+  const { release: before } = await providerStore.find(id)
+  const { known, changed, unsaved } = await requireAcceptOnChange(releases.refetch(id, { hops: [], replace: accept }))
   if (unsaved !== undefined) throw unsaved.error
   const changes = changed?.files.map(({ filename, held, offered = null }) => ({ filename, held, offered })) ?? []
   if (changed?.adopted === false) throw acceptRequired(formatProviderAddress(id.address), id.version, changes)
@@ -25,7 +25,7 @@ export async function refreshRelease(
 }
 
 /** If the record of a release was lost, only the first changed file is known. */
-async function requireAcceptOnChange(review: ReturnType<Releases['review']>): ReturnType<Releases['review']> {
+async function requireAcceptOnChange(review: ReturnType<Releases['refetch']>): ReturnType<Releases['refetch']> {
   try {
     return await review
   } catch (error) {
